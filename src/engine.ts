@@ -3,13 +3,13 @@
  * implements `Engine`, `EngineNode` and `Lease`. It uses `Database` and `Executor`, as `examples/memory-engine` shows.
  */
 
-export type { Cluster } from './core/cluster/cluster.js'
-export { DATABASE_OPTIONS, type DatabaseConfig } from './core/database/database-config.js'
-export { Database } from './core/database/public-database.js'
-export type { Executor, Scope } from './core/database/public-executor.js'
-export type { RerouteReason } from './core/events/events.js'
-export type { Engine, EngineNode, Lease, NodeSpec } from './core/execution/engine.js'
-export type { Node, NodeConfig } from './core/node/node.js'
+export type { Cluster } from './core/cluster/cluster.ts'
+export { DATABASE_OPTIONS, type DatabaseConfig } from './core/database/database-config.ts'
+export { Database } from './core/database/public-database.ts'
+export type { Executor, Scope } from './core/database/public-executor.ts'
+export type { RerouteReason } from './core/events/events.ts'
+export type { Engine, EngineNode, Lease, NodeSpec } from './core/execution/engine.ts'
+export type { Node, NodeConfig } from './core/node/node.ts'
 export {
   ClockDriftError,
   CounterOverflowError,
@@ -17,15 +17,15 @@ export {
   HybridLogicalClock,
   packStamp,
   unpackStamp,
-} from './core/position/hybrid-logical-clock.js'
-export { Position } from './core/position/position.js'
-export { lineageOf, type Observation } from './core/position/timeline.js'
-export type { ReadAnswer, ReadForm } from './core/read/read-form.js'
-export type { ReadOptions } from './core/read/read-options.js'
-export { Session, type SessionContext } from './core/session/base-session.js'
-export type { SessionOptions, Tokens } from './core/session/session.js'
-export type { Clock, Timer } from './core/support/clock.js'
-export { systemClock } from './core/support/clock.js'
-export { checkOptions } from './core/support/options.js'
-export type { Sent } from './core/write/sent.js'
-export type { WritePlan } from './core/write/writes.js'
+} from './core/position/hybrid-logical-clock.ts'
+export { Position } from './core/position/position.ts'
+export { lineageOf, type Observation } from './core/position/timeline.ts'
+export type { ReadAnswer, ReadForm } from './core/read/read-form.ts'
+export type { ReadOptions } from './core/read/read-options.ts'
+export { Session, type SessionContext } from './core/session/base-session.ts'
+export type { SessionOptions, Tokens } from './core/session/session.ts'
+export type { Clock, Timer } from './core/support/clock.ts'
+export { systemClock } from './core/support/clock.ts'
+export { checkOptions } from './core/support/options.ts'
+export type { Sent } from './core/write/sent.ts'
+export type { WritePlan } from './core/write/writes.ts'

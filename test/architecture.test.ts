@@ -5,7 +5,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { builtinModules } from 'node:module'
 import { dirname, join, relative, sep } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { TidemarkError } from '../src/core/support/errors.js'
+import { TidemarkError } from '../src/core/support/errors.ts'
 
 const ROOT = join(import.meta.dirname, '..')
 const SRC = join(ROOT, 'src')
@@ -58,10 +58,9 @@ function resolve(file: string, specifier: string): string {
       .slice(0, specifier.startsWith('@') ? 2 : 1)
       .join('/')
   }
-  const path = relative(SRC, join(SRC, dirname(file), specifier))
+  return relative(SRC, join(SRC, dirname(file), specifier))
     .split(sep)
     .join('/')
-  return path.replace(/\.js$/, '.ts')
 }
 
 /** `core`, `http`, `engines/postgres`, …; the index is a layer of its own. */
@@ -151,10 +150,10 @@ describe('the reader of imports', () => {
     const source = `
       import a, { type B } from 'a'
       import type c from 'c'
-      import { type D, type E } from './d.js'
-      import { type F, g } from '../g.js'
+      import { type D, type E } from './d.ts'
+      import { type F, g } from '../g.ts'
       export { h } from '@scope/h/deep'
-      export type { I } from './i.js'
+      export type { I } from './i.ts'
       import 'j'
       import {
         k,

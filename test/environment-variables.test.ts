@@ -1,9 +1,9 @@
 /** `package/consumer/environment-variables.ts` shows that the types accept such a variable. */
 import { expect, test } from 'vitest'
-import { tidemark as mysql } from '../src/engines/mysql/index.js'
-import { tidemark as postgres } from '../src/engines/postgres/index.js'
-import { startProxy } from '../src/proxy/in-process.js'
-import { SECRET } from './support/database.js'
+import { tidemark as mysql } from '../src/engines/mysql/index.ts'
+import { tidemark as postgres } from '../src/engines/postgres/index.ts'
+import { startProxy } from '../src/proxy/in-process.ts'
+import { SECRET } from './support/database.ts'
 
 const primary = process.env.A_VARIABLE_THAT_IS_NOT_SET
 

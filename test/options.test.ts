@@ -1,8 +1,8 @@
 /** Every function with options refuses an unknown option, and suggests the nearest name. This needs no server. */
 import { afterAll, expect, test } from 'vitest'
-import { TokenCodec } from '../src/core/token/codec.js'
-import { dashboard } from '../src/dashboard/index.js'
-import { postgresTokenStore, Tidemark, tidemark } from '../src/engines/postgres/index.js'
+import { TokenCodec } from '../src/core/token/codec.ts'
+import { dashboard } from '../src/dashboard/index.ts'
+import { postgresTokenStore, Tidemark, tidemark } from '../src/engines/postgres/index.ts'
 import {
   appliedOn,
   ConfigurationError,
@@ -17,10 +17,10 @@ import {
   stale,
   sticky,
   wait,
-} from '../src/index.js'
-import { openTelemetry, prometheus } from '../src/observe/index.js'
-import { redisCacheStore, redisTokenStore } from '../src/stores/redis/index.js'
-import { checkHistory, HistoryRecorder, startCluster } from '../src/testing/index.js'
+} from '../src/index.ts'
+import { openTelemetry, prometheus } from '../src/observe/index.ts'
+import { redisCacheStore, redisTokenStore } from '../src/stores/redis/index.ts'
+import { checkHistory, HistoryRecorder, startCluster } from '../src/testing/index.ts'
 
 const config = {
   guarantee: 'read-your-writes',

@@ -5,9 +5,9 @@ import { startCluster } from 'tidemark/testing'
 import { machine, postgresOf } from '../machine.mjs'
 import { isChosen, round } from '../measure.mjs'
 import { SCHEMA } from '../operations.mjs'
-import { type Build, CHECKOUT, unpackBaseline } from '../overhead/baseline.js'
-import { type Arguments, type Counts, type CountsByRow, ROW_NAMES } from './protocol.js'
-import { countsTable, type Row, totalCalls } from './tables.js'
+import { type Build, CHECKOUT, unpackBaseline } from '../overhead/baseline.ts'
+import { type Arguments, type Counts, type CountsByRow, ROW_NAMES } from './protocol.ts'
+import { countsTable, type Row, totalCalls } from './tables.ts'
 
 interface Options {
   readonly only?: readonly string[] | undefined

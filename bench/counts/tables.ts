@@ -1,5 +1,5 @@
 import { count, table } from '../markdown.mjs'
-import type { FunctionCalls } from './protocol.js'
+import type { FunctionCalls } from './protocol.ts'
 
 export interface Row {
   /** The operation, and the version of a baseline. */

@@ -1,6 +1,6 @@
 /** Turns the rounds of a variant and of the two plain pools into a row. */
 import { rangeOf, round, spread } from '../measure.mjs'
-import type { Cost } from './protocol.js'
+import type { Cost } from './protocol.ts'
 
 /** The share by which the two plain pools may differ. */
 const CONTROL_TOLERANCE = 0.05

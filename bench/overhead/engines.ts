@@ -2,7 +2,7 @@
 import { type Cluster, startCluster, startMysqlCluster } from 'tidemark/testing'
 import { machine, postgresOf } from '../machine.mjs'
 import { SCHEMA } from '../operations.mjs'
-import { ROWS } from './protocol.js'
+import { ROWS } from './protocol.ts'
 
 export type EngineName = 'postgres' | 'mysql'
 

@@ -1,5 +1,5 @@
 /** The order in which the variants run. */
-import type { Variant } from './variant.js'
+import type { Variant } from './variant.ts'
 
 /** Nothing is compared yet, so all variants run at once. */
 export async function warmUp(variants: readonly Variant[], operations: number): Promise<void> {

@@ -3,10 +3,10 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { Agent, get, type IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
-import type { Build } from './baseline.js'
-import { inFlight } from './in-flight.js'
-import { type Arguments, type Commands, type Cost, type Ready, ROWS } from './protocol.js'
-import type { Workload } from './workloads.js'
+import type { Build } from './baseline.ts'
+import { inFlight } from './in-flight.ts'
+import { type Arguments, type Commands, type Cost, type Ready, ROWS } from './protocol.ts'
+import type { Workload } from './workloads.ts'
 
 /** V8 resizes its heap and drops code by the wall clock, so each process would otherwise end up in a different state. */
 const STEADY_HEAP = ['--min-semi-space-size=16', '--max-semi-space-size=16', '--no-memory-reducer', '--no-flush-bytecode']

@@ -1,5 +1,5 @@
 /** What is measured, and in which amounts. */
-import type { EngineName } from './engines.js'
+import type { EngineName } from './engines.ts'
 
 export interface Workload {
   /** A file in `programs`. */

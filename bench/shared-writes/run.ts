@@ -7,8 +7,8 @@ import { type Cluster, startCluster } from 'tidemark/testing'
 import { machine, postgresOf } from '../machine.mjs'
 import { percent, table } from '../markdown.mjs'
 import { isChosen, round } from '../measure.mjs'
-import type { Settings } from './app.js'
-import { DOCUMENTS, Site, type Traffic } from './site.js'
+import type { Settings } from './app.ts'
+import { DOCUMENTS, Site, type Traffic } from './site.ts'
 
 const LAG_MS = 2_000
 const WRITES_PER_SECOND = 4

@@ -3,7 +3,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Page, Settings } from './app.js'
+import type { Page, Settings } from './app.ts'
 
 export const DOCUMENTS = 20_000
 export const READS_PER_SECOND = 50

@@ -8,7 +8,7 @@ import type { Express } from 'express'
 import type { Knex } from 'knex'
 import pg from 'pg'
 import type { Tidemark } from 'tidemark/postgres'
-import { type AppConfig, type Command, DEFAULT } from './modes.js'
+import { type AppConfig, type Command, DEFAULT } from './modes.ts'
 import {
   ATTACH_OPTIONS,
   defaultGuaranteeOf,
@@ -17,7 +17,7 @@ import {
   poolSizeOf,
   readCountsOf,
   startUnleash,
-} from './start-unleash.js'
+} from './start-unleash.ts'
 
 const config: AppConfig = JSON.parse(process.argv[2]!)
 /** The idle timeout is Unleash's default. */

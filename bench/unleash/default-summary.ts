@@ -3,9 +3,9 @@ import { percent, table } from '../markdown.mjs'
 import { median } from '../measure.mjs'
 import { lagOf } from '../relief/tables.mjs'
 import { isSaturated } from '../saturation.mjs'
-import { DEFAULT, PLAIN } from './modes.js'
-import { currentRows, LAGS_MS, PHASES, type Phase, type Result, type Row, type Sample } from './result.js'
-import { COLUMNS, roundsOf } from './tables.js'
+import { DEFAULT, PLAIN } from './modes.ts'
+import { currentRows, LAGS_MS, PHASES, type Phase, type Result, type Row, type Sample } from './result.ts'
+import { COLUMNS, roundsOf } from './tables.ts'
 
 const samplesOf = ({ turns }: Result): Sample[] => turns.flatMap(turn => PHASES.map(phase => turn[phase]))
 

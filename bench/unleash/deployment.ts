@@ -1,10 +1,10 @@
 /** The processes of one mode: Unleash, and the proxy or Redis if the mode needs one. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
-import type { Build } from './install.js'
-import { type AppConfig, type Mode, needsRedis, type ReadCounts } from './modes.js'
-import { Program } from './program.js'
-import { queryOnce, type Servers } from './servers.js'
+import type { Build } from './install.ts'
+import { type AppConfig, type Mode, needsRedis, type ReadCounts } from './modes.ts'
+import { Program } from './program.ts'
+import { queryOnce, type Servers } from './servers.ts'
 
 export interface DeploymentOptions {
   readonly mode: Mode

@@ -1,9 +1,9 @@
 /** Compares the result that a dry run logs with the share of reads that the replica serves under the same requests. */
 import { count, percent } from '../markdown.mjs'
-import type { DeploymentOptions } from './deployment.js'
-import { Load } from './load.js'
-import type { Mode, ReadCounts } from './modes.js'
-import { type Stage, withFreshStart } from './turn.js'
+import type { DeploymentOptions } from './deployment.ts'
+import { Load } from './load.ts'
+import type { Mode, ReadCounts } from './modes.ts'
+import { type Stage, withFreshStart } from './turn.ts'
 
 export interface Prediction {
   readonly mode: Mode

@@ -1,7 +1,7 @@
 /** Sends a number of the mix's requests, and records their results. One seed gives every mode the same requests. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Call, HttpClient, Reply } from './http-client.js'
-import { type Action, type Kind, type Mix, REQUESTS_PER_DECK, type Visit } from './mix.js'
+import type { Call, HttpClient, Reply } from './http-client.ts'
+import { type Action, type Kind, type Mix, REQUESTS_PER_DECK, type Visit } from './mix.ts'
 
 const WARM_UP_CLIENTS = 4
 /** The constants of the Park–Miller generator. */

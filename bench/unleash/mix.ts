@@ -2,8 +2,8 @@
  * What the clients do. Of 100 requests, 50 are browsers' reads, 13 scripts' reads, 24 polls and 3 reports of SDKs,
  * 5 writes, and 5 reads in which the writer looks for that write. The mix is ours, and was not recorded in production.
  */
-import { type Call, HttpClient, type Reply } from './http-client.js'
-import type { Accounts } from './prepare.js'
+import { type Call, HttpClient, type Reply } from './http-client.ts'
+import type { Accounts } from './prepare.ts'
 
 export const REQUESTS_PER_DECK = 100
 const FLAG_COUNT = 400

@@ -3,8 +3,8 @@ import * as Plot from '@observablehq/plot'
 import { percent } from '../markdown.mjs'
 import { lagOf } from '../relief/tables.mjs'
 import { BLUE, GREY, RED, svg } from '../svg.mjs'
-import { DEFAULT, type Mode, UNCHECKED } from './modes.js'
-import { currentRows, LAGS_MS, type Result, type Row } from './result.js'
+import { DEFAULT, type Mode, UNCHECKED } from './modes.ts'
+import { currentRows, LAGS_MS, type Result, type Row } from './result.ts'
 
 const TITLE = "The primary's CPU under Unleash. The dashed line is its CPU without a replica."
 /** The tables also have the lowest lag. */

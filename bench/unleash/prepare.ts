@@ -1,11 +1,11 @@
 /** Lets Unleash create its tables, creates accounts through its API, and adds the flags and their history. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { withDeployment } from './deployment.js'
-import { type Credentials, HttpClient } from './http-client.js'
-import type { Build } from './install.js'
-import { PLAIN } from './modes.js'
-import { queryOnce, type Servers } from './servers.js'
+import { withDeployment } from './deployment.ts'
+import { type Credentials, HttpClient } from './http-client.ts'
+import type { Build } from './install.ts'
+import { PLAIN } from './modes.ts'
+import { queryOnce, type Servers } from './servers.ts'
 
 const BROWSERS = 30
 const SCRIPTS = 6

@@ -1,6 +1,6 @@
 /** The benchmark's samples, as stored in docs/data/unleash.json, and their summary. */
 import { median, spread } from '../measure.mjs'
-import { type Mode, PLAIN } from './modes.js'
+import { type Mode, PLAIN } from './modes.ts'
 
 export const LAGS_MS = { minimal: 1, low: 10, spike: 2_000 }
 export type Phase = keyof typeof LAGS_MS

@@ -4,15 +4,15 @@
  */
 import { spawnSync } from 'node:child_process'
 import { isChosen } from '../measure.mjs'
-import { checkDryRun, describePrediction, type Prediction } from './dry-run.js'
-import { UNLEASH_VERSION } from './install.js'
-import { type Mode, needsRedis, PLAIN, TIDEMARK_MODES, TWO_POOLS_MODES, UNCHECKED } from './modes.js'
-import { prepare } from './prepare.js'
-import { labelOf, type Result, type Sizes, type Turn } from './result.js'
-import { withServers } from './servers.js'
-import { installBuilds, machineOf, type Options, type Report, type Variant, variantsOf } from './setup.js'
-import { tables } from './tables.js'
-import { type Stage, takeTurn } from './turn.js'
+import { checkDryRun, describePrediction, type Prediction } from './dry-run.ts'
+import { UNLEASH_VERSION } from './install.ts'
+import { type Mode, needsRedis, PLAIN, TIDEMARK_MODES, TWO_POOLS_MODES, UNCHECKED } from './modes.ts'
+import { prepare } from './prepare.ts'
+import { labelOf, type Result, type Sizes, type Turn } from './result.ts'
+import { withServers } from './servers.ts'
+import { installBuilds, machineOf, type Options, type Report, type Variant, variantsOf } from './setup.ts'
+import { tables } from './tables.ts'
+import { type Stage, takeTurn } from './turn.ts'
 
 const RATE = 40
 const FULL: Sizes = { warmUp: 1_200, settle: 200, minimal: 600, low: 600, spike: 400 }

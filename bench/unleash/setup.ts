@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { machine, postgresOf } from '../machine.mjs'
-import type { DeploymentOptions } from './deployment.js'
-import { type Build, installBuild, installUnleash, packCheckout, UNLEASH_VERSION } from './install.js'
-import { type Mode, UNCHECKED } from './modes.js'
-import type { Servers } from './servers.js'
+import type { DeploymentOptions } from './deployment.ts'
+import { type Build, installBuild, installUnleash, packCheckout, UNLEASH_VERSION } from './install.ts'
+import { type Mode, UNCHECKED } from './modes.ts'
+import type { Servers } from './servers.ts'
 
 export interface Options {
   readonly quick: boolean

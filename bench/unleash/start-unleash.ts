@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import type { Express, Request } from 'express'
 import type { Knex } from 'knex'
 import type { Tidemark } from 'tidemark/postgres'
-import type { Mode, ReadCounts } from './modes.js'
+import type { Mode, ReadCounts } from './modes.ts'
 
 /** Not a literal in the import, because the repository does not have this package's types. */
 const UNLEASH: string = 'unleash-server'

@@ -1,7 +1,7 @@
 /** Formats a result of `unleash`. */
 import { count, percent, table, withRange } from '../markdown.mjs'
 import { lagOf } from '../relief/tables.mjs'
-import { currentRows, LAGS_MS, labelOf, PHASES, type Phase, type Result, type Row, rowsOf } from './result.js'
+import { currentRows, LAGS_MS, labelOf, PHASES, type Phase, type Result, type Row, rowsOf } from './result.ts'
 
 type Column = readonly [title: string, cell: (row: Row) => string]
 

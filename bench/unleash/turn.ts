@@ -2,13 +2,13 @@
 import { round } from '../measure.mjs'
 import { cpuUsOf, watchAllChildren } from '../proxy/processes.mjs'
 import { watchBusy } from '../saturation.mjs'
-import { type Deployment, type DeploymentOptions, withDeployment } from './deployment.js'
-import { Load } from './load.js'
-import { Mix } from './mix.js'
-import type { Accounts } from './prepare.js'
-import { LAGS_MS, type Phase, type Sample, type Sizes } from './result.js'
-import { PATIENTLY, queryOnce, REPLICA, type Servers } from './servers.js'
-import { withYardstick } from './yardstick.js'
+import { type Deployment, type DeploymentOptions, withDeployment } from './deployment.ts'
+import { Load } from './load.ts'
+import { Mix } from './mix.ts'
+import type { Accounts } from './prepare.ts'
+import { LAGS_MS, type Phase, type Sample, type Sizes } from './result.ts'
+import { PATIENTLY, queryOnce, REPLICA, type Servers } from './servers.ts'
+import { withYardstick } from './yardstick.ts'
 
 const SEEDS = { warmUp: 1, settle: 2, low: 3, spike: 4, minimal: 5 }
 const FLAG_STATES = "select feature_name, enabled from feature_environments where environment = 'production'"

@@ -1,8 +1,8 @@
 import { testEngine } from 'tidemark/testing'
 import { afterAll, describe, expect, it } from 'vitest'
-import { MemoryDatabase } from './memory-engine.js'
-import { MemoryServer } from './memory-server.js'
-import { memoryUnderTest } from './memory-under-test.js'
+import { MemoryDatabase } from './memory-engine.ts'
+import { MemoryServer } from './memory-server.ts'
+import { memoryUnderTest } from './memory-under-test.ts'
 
 // Vitest's own `test` works too. It reports the tests of the capabilities that this engine lacks as skipped.
 const test = Object.assign((name: string, body: () => Promise<void>) => it(name, body), { skip() {} })

@@ -82,7 +82,7 @@ import {
   systemClock,
   type Tokens,
 } from 'tidemark/engine'
-import { type MemoryConnection, type MemoryServer, ServerError, type Where } from './memory-server.js'
+import { type MemoryConnection, type MemoryServer, ServerError, type Where } from './memory-server.ts'
 
 const CONNECT_TIMEOUT_MS = 5_000
 const MAX_IDLE = 10

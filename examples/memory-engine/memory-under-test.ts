@@ -1,8 +1,8 @@
 // Tells the engine contract how to control a cluster of memory servers.
 import type { Engine } from 'tidemark/engine'
 import type { ContractCluster, EngineUnderTest } from 'tidemark/testing'
-import { MemoryClient, type MemoryLease, type MemoryNode, type MemorySpec, memoryEngine } from './memory-engine.js'
-import { MemoryServer } from './memory-server.js'
+import { MemoryClient, type MemoryLease, type MemoryNode, type MemorySpec, memoryEngine } from './memory-engine.ts'
+import { MemoryServer } from './memory-server.ts'
 
 type Contract = ContractCluster<MemoryLease, MemorySpec, MemoryNode>
 

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import express from 'express'
 import { readYourWrites } from 'tidemark/express'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
-import { Notifier } from './notifier.js'
-import { albumRoutes, checkCaption, errorPage, notFoundPage, notReadyPage, sharingRoutes } from './routes.js'
-import { identifyVisitor, visitorOf } from './visitor.js'
+import { Notifier } from './notifier.ts'
+import { albumRoutes, checkCaption, errorPage, notFoundPage, notReadyPage, sharingRoutes } from './routes.ts'
+import { identifyVisitor, visitorOf } from './visitor.ts'
 
 export async function createApp(config: TidemarkConfig, replicaUrl: string, port = 0) {
   const db = await tidemark({ ...config, guarantee: 'read-your-writes' })

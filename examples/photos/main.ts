@@ -1,8 +1,8 @@
 // `npm run photos` starts the photo app with its own primary and a lagging replica.
 import { randomUUID } from 'node:crypto'
 import { startCluster } from 'tidemark/testing'
-import { createApp } from './app.js'
-import { SETUP } from './schema.js'
+import { createApp } from './app.ts'
+import { SETUP } from './schema.ts'
 
 const LAG_MS = 5_000
 

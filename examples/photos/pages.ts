@@ -1,5 +1,5 @@
 // The app's HTML. Nothing here depends on Tidemark.
-import { ALBUMS, type Photo } from './schema.js'
+import { ALBUMS, type Photo } from './schema.ts'
 
 export function feed(photos: readonly Photo[]): string {
   return page('Public feed', 'The feed never waits for your writes, so a new photo appears a few seconds late.', grid(photos))

@@ -5,9 +5,9 @@ import { type ErrorRequestHandler, type RequestHandler, Router } from 'express'
 import { appliedOn, NotReadyError, notReady, replica, wait } from 'tidemark'
 import { sessionOf } from 'tidemark/express'
 import type { Tidemark } from 'tidemark/postgres'
-import type { Notifier } from './notifier.js'
-import * as pages from './pages.js'
-import { ALBUMS, photos } from './schema.js'
+import type { Notifier } from './notifier.ts'
+import * as pages from './pages.ts'
+import { ALBUMS, photos } from './schema.ts'
 
 export function albumRoutes(db: Tidemark): Router {
   const orm = drizzle({ client: db.pool })

@@ -1,7 +1,7 @@
 /** An address for each node that can be pointed at another server, like a DNS name. Open connections stay where they are. */
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
-import type { Cluster } from '../../src/testing/cluster.js'
+import type { Cluster } from '../../src/testing/cluster.ts'
 
 interface Address {
   /** The node whose server new connections reach. */

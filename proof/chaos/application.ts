@@ -1,26 +1,26 @@
 /** The application of a chaos run. It stores keys and values over HTTP, and uses Tidemark like any other application. */
 import type { IncomingMessage } from 'node:http'
-import { LostWriteError, type LostWrites, NoPrimaryError } from '../../src/core/execution/errors.js'
-import { NotServedError } from '../../src/core/routing/not-served-error.js'
-import type { PresetName } from '../../src/core/routing/presets.js'
-import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import type { SessionOptions, Tokens } from '../../src/core/session/session.js'
-import type { TokenStore } from '../../src/core/store/token-store.js'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import type { Guarantee } from '../../src/core/token/history.js'
-import { readYourWrites } from '../../src/http/node.js'
-import { engineOf } from '../../src/verify/engines/index.js'
+import { LostWriteError, type LostWrites, NoPrimaryError } from '../../src/core/execution/errors.ts'
+import { NotServedError } from '../../src/core/routing/not-served-error.ts'
+import type { PresetName } from '../../src/core/routing/presets.ts'
+import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import type { SessionOptions, Tokens } from '../../src/core/session/session.ts'
+import type { TokenStore } from '../../src/core/store/token-store.ts'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import type { Guarantee } from '../../src/core/token/history.ts'
+import { readYourWrites } from '../../src/http/node.ts'
+import { engineOf } from '../../src/verify/engines/index.ts'
 import {
   promisePool,
   type ToolDatabase,
   type ToolEngine,
   type ToolSession,
   type VerifiedNode,
-} from '../../src/verify/engines/tool-engine.js'
-import { DIALECTS, type Dialect } from './dialects.js'
-import { readAll, readAtOnce, sessionSender, TIMEOUT_MS, writeAll } from './items.js'
-import { type Done, type Failed, USER_HEADER, type WorkRequest } from './protocol.js'
-import { occupyRoute, type Route, send, serve, workRoute } from './serve.js'
+} from '../../src/verify/engines/tool-engine.ts'
+import { DIALECTS, type Dialect } from './dialects.ts'
+import { readAll, readAtOnce, sessionSender, TIMEOUT_MS, writeAll } from './items.ts'
+import { type Done, type Failed, USER_HEADER, type WorkRequest } from './protocol.ts'
+import { occupyRoute, type Route, send, serve, workRoute } from './serve.ts'
 
 /**
  * Deliberate bugs in the application. A run must detect each of them.

@@ -1,6 +1,6 @@
 /** Plans faults of any kinds, and plays them. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Random } from '../random.js'
+import { Random } from '../random.ts'
 
 export interface Planned<Kind extends string, Target> {
   readonly kind: Kind

@@ -1,11 +1,11 @@
 /** One device, of a known user or of a visitor. It sends requests to any router, several at once, and keeps the tokens. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { withConsistency } from '../../src/http/fetch.js'
-import type { AskedGuarantee, OperationRecord } from '../../src/testing/history/record.js'
-import type { Random } from '../random.js'
-import { withCookies } from './cookie-jar.js'
-import { DEADLINE_MS, type Done, type Failed, USER_HEADER, WAYS, type WorkRequest } from './protocol.js'
-import type { Trace } from './trace.js'
+import { withConsistency } from '../../src/http/fetch.ts'
+import type { AskedGuarantee, OperationRecord } from '../../src/testing/history/record.ts'
+import type { Random } from '../random.ts'
+import { withCookies } from './cookie-jar.ts'
+import { DEADLINE_MS, type Done, type Failed, USER_HEADER, WAYS, type WorkRequest } from './protocol.ts'
+import type { Trace } from './trace.ts'
 
 /** Concurrent requests of one device. */
 const AT_ONCE = 2

@@ -3,10 +3,10 @@ import { connect, type Socket } from 'node:net'
 import type { Readable } from 'node:stream'
 import { createConnection } from 'mysql2'
 import pg from 'pg'
-import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
-import type { Cluster } from '../../src/testing/index.js'
-import { until } from '../../src/testing/until.js'
-import type { EngineName } from '../../src/verify/engines/tool-engine.js'
+import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import { until } from '../../src/testing/until.ts'
+import type { EngineName } from '../../src/verify/engines/tool-engine.ts'
 
 export interface Dialect {
   readonly settings: Readonly<Record<string, string>>

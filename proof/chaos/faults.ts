@@ -1,10 +1,10 @@
 /** Starts and ends each kind of fault. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Cluster } from '../../src/testing/cluster.js'
-import { backUpStray, lateName, promote, promoteBehind, promoteStray, promoteTwice, switchBack } from './promotion.js'
-import { type Router, untilRouters } from './routers.js'
-import type { Scene } from './scene.js'
-import type { FaultKind, PlannedFault, Target } from './schedule.js'
+import type { Cluster } from '../../src/testing/cluster.ts'
+import { backUpStray, lateName, promote, promoteBehind, promoteStray, promoteTwice, switchBack } from './promotion.ts'
+import { type Router, untilRouters } from './routers.ts'
+import type { Scene } from './scene.ts'
+import type { FaultKind, PlannedFault, Target } from './schedule.ts'
 
 /** Starts a fault. Resolves when the fault is in effect, to the function that ends it. */
 type Fault = (scene: Scene, plan: PlannedFault) => Promise<() => Promise<void>>

@@ -1,8 +1,8 @@
 /** The items of the application, and the ways to read and write them. */
-import type { ReadValue } from '../../src/testing/history/record.js'
-import { promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../../src/verify/engines/tool-engine.js'
-import type { Dialect } from './dialects.js'
-import type { Way, Write } from './protocol.js'
+import type { ReadValue } from '../../src/testing/history/record.ts'
+import { promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../../src/verify/engines/tool-engine.ts'
+import type { Dialect } from './dialects.ts'
+import type { Way, Write } from './protocol.ts'
 
 /** The time-out of a statement, or of all statements of a transaction before its COMMIT. */
 export const TIMEOUT_MS = 2_000

@@ -3,9 +3,9 @@
  * `latest`. Readers without a token ask for `latest`, and read the keys that everybody writes. Some writers and readers have
  * commit wait, on keys of their own. With proxies, no client has a token or a login, and all others get `latest`.
  */
-import type { Random } from '../random.js'
-import { Device, type DeviceOptions } from './device.js'
-import type { Trace } from './trace.js'
+import type { Random } from '../random.ts'
+import { Device, type DeviceOptions } from './device.ts'
+import type { Trace } from './trace.ts'
 
 const USERS = 4
 const STRANGERS = 9

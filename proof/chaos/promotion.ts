@@ -1,10 +1,10 @@
 /** Failovers, as an operator or a tool does them: the primary dies, a replica takes over, the old primary becomes a replica. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Cluster } from '../../src/testing/cluster.js'
-import type { VersionRecord } from '../../src/testing/history/record.js'
-import { untilLossReported, untilPolledAgain, untilRouters } from './routers.js'
-import type { Scene } from './scene.js'
-import type { PlannedFault } from './schedule.js'
+import type { Cluster } from '../../src/testing/cluster.ts'
+import type { VersionRecord } from '../../src/testing/history/record.ts'
+import { untilLossReported, untilPolledAgain, untilRouters } from './routers.ts'
+import type { Scene } from './scene.ts'
+import type { PlannedFault } from './schedule.ts'
 
 const RECOGNISED_TIMEOUT_MS = 60_000
 

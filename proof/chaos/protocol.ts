@@ -1,5 +1,5 @@
 /** The messages between the clients and the application of a chaos run. */
-import type { AskedGuarantee, ReadValue } from '../../src/testing/history/record.js'
+import type { AskedGuarantee, ReadValue } from '../../src/testing/history/record.ts'
 
 /** How the application runs the statements of a request. */
 export const WAYS = ['pool', 'session', 'transaction'] as const

@@ -4,14 +4,14 @@
  * clients of its proxy, too.
  */
 import pg from 'pg'
-import { openProxy } from '../../src/proxy/open-proxy.js'
-import { postgres } from '../../src/verify/engines/postgres.js'
-import { onOneConnection, readThrough } from '../../src/verify/paths/proxy-paths.js'
-import { type ApplicationConfig, COMMIT_WAIT_MS, TIME_OUTS } from './application.js'
-import { DIALECTS } from './dialects.js'
-import { readAll, type Sender, TIMEOUT_MS, writeAll } from './items.js'
-import type { Done, WorkRequest } from './protocol.js'
-import { occupyRoute, send, serve, workRoute } from './serve.js'
+import { openProxy } from '../../src/proxy/open-proxy.ts'
+import { postgres } from '../../src/verify/engines/postgres.ts'
+import { onOneConnection, readThrough } from '../../src/verify/paths/proxy-paths.ts'
+import { type ApplicationConfig, COMMIT_WAIT_MS, TIME_OUTS } from './application.ts'
+import { DIALECTS } from './dialects.ts'
+import { readAll, type Sender, TIMEOUT_MS, writeAll } from './items.ts'
+import type { Done, WorkRequest } from './protocol.ts'
+import { occupyRoute, send, serve, workRoute } from './serve.ts'
 
 const dialect = DIALECTS.postgres
 /** Longer than the proxy's own time-outs for one node, so that it can try another one. */

@@ -1,9 +1,9 @@
 /** Describes the result of a run. */
-import { duration } from '../../src/cli/format.js'
-import { type Cell, table } from '../../src/cli/table.js'
-import type { Paint } from '../../src/cli/terminal.js'
-import { describeViolation, type HistoryReport } from '../../src/testing/index.js'
-import type { Evaluation } from './verdict.js'
+import { duration } from '../../src/cli/format.ts'
+import { type Cell, table } from '../../src/cli/table.ts'
+import type { Paint } from '../../src/cli/terminal.ts'
+import { describeViolation, type HistoryReport } from '../../src/testing/index.ts'
+import type { Evaluation } from './verdict.ts'
 
 export function describe(evaluation: Evaluation, deadlineMs: number, paint: Paint): string[] {
   const { verdict, byDevice, byUser } = evaluation

@@ -1,8 +1,8 @@
 /** One router: a process that runs the application. It ends when its parent ends. */
 import { subscribe } from 'node:diagnostics_channel'
-import type { Events } from '../../src/core/events/events.js'
-import { type ApplicationConfig, startApplication } from './application.js'
-import { startProxyApplication } from './proxy-application.js'
+import type { Events } from '../../src/core/events/events.ts'
+import { type ApplicationConfig, startApplication } from './application.ts'
+import { startProxyApplication } from './proxy-application.ts'
 
 const config = JSON.parse(process.argv[2]!) as ApplicationConfig
 

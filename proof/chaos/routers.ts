@@ -2,13 +2,13 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { FailoverLoss } from '../../src/core/events/failover-loss.js'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { until } from '../../src/testing/until.js'
-import type { ToolNodeStatus } from '../../src/verify/engines/tool-engine.js'
-import type { ApplicationConfig } from './application.js'
-import type { HttpClient } from './http-client.js'
-import { DEADLINE_MS } from './protocol.js'
+import type { FailoverLoss } from '../../src/core/events/failover-loss.ts'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { until } from '../../src/testing/until.ts'
+import type { ToolNodeStatus } from '../../src/verify/engines/tool-engine.ts'
+import type { ApplicationConfig } from './application.ts'
+import type { HttpClient } from './http-client.ts'
+import { DEADLINE_MS } from './protocol.ts'
 
 /** The first router has the default guarantee, and the others use sessions with different presets. They report lost writes in different ways. */
 const STRATEGIES = [

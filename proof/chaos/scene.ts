@@ -1,9 +1,9 @@
-import type { Cluster } from '../../src/testing/cluster.js'
-import type { VersionRecord } from '../../src/testing/history/record.js'
-import type { Addresses } from './addresses.js'
-import type { Dialect } from './dialects.js'
-import type { Router } from './routers.js'
-import type { FaultKind } from './schedule.js'
+import type { Cluster } from '../../src/testing/cluster.ts'
+import type { VersionRecord } from '../../src/testing/history/record.ts'
+import type { Addresses } from './addresses.ts'
+import type { Dialect } from './dialects.ts'
+import type { Router } from './routers.ts'
+import type { FaultKind } from './schedule.ts'
 
 /** The kinds that a run counts. `rejoin` is a part of a promotion, but counts separately. */
 export type CountedFault = FaultKind | 'rejoin'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { FAULT_KINDS, FAULT_TARGETS, type Round, schedule, type Target } from './schedule.js'
+import { FAULT_KINDS, FAULT_TARGETS, type Round, schedule, type Target } from './schedule.ts'
 
 const first = (count: number, rounds: Iterator<Round, never>) => Array.from({ length: count }, () => rounds.next().value)
 const isNode = (target: Target) => !target.startsWith('router') && target !== 'cluster'

@@ -2,7 +2,7 @@
  * Plans the faults: kinds, order, targets and durations. The plan depends only on the seed. The real cluster's behaviour does
  * not: a promotion takes a different time on each machine, and meets different requests.
  */
-import { dealRounds, type Planned, type RoundOf } from './deal-rounds.js'
+import { dealRounds, type Planned, type RoundOf } from './deal-rounds.ts'
 
 /** Where a fault happens. Nodes are named by role, since earlier promotions decide which server is the primary. */
 export type Target = 'primary' | 'replica 1' | 'replica 2' | 'router 1' | 'router 2' | 'router 3' | 'cluster'

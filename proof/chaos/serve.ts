@@ -1,7 +1,7 @@
 /** The HTTP server of a chaos run's application. */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { json } from 'node:stream/consumers'
-import type { Done, Failed, WorkRequest } from './protocol.js'
+import type { Done, Failed, WorkRequest } from './protocol.ts'
 
 export type Route = (request: IncomingMessage, response: ServerResponse) => unknown
 

@@ -1,5 +1,5 @@
 /** Collects everything that happened in a run, for the checker. */
-import type { FinalRecord, HistoryRecord, OperationRecord, VersionRecord } from '../../src/testing/history/record.js'
+import type { FinalRecord, HistoryRecord, OperationRecord, VersionRecord } from '../../src/testing/history/record.ts'
 
 /** Facts about an operation that its record does not have. */
 export interface Circumstances {

@@ -1,6 +1,6 @@
 /** The result of a run. */
-import { checkHistory, type HistoryReport } from '../../src/testing/index.js'
-import type { ChaosRun } from './run-chaos.js'
+import { checkHistory, type HistoryReport } from '../../src/testing/index.ts'
+import type { ChaosRun } from './run-chaos.ts'
 
 export interface ChaosVerdict {
   readonly ops: number

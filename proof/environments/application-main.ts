@@ -1,8 +1,8 @@
 /** The process of `startApplication()`. It starts the tracer, creates one object, and runs the parent's calls on it. */
 import { inspect } from 'node:util'
-import type { Environment } from './environments.js'
-import type { Call, Reply } from './start-application.js'
-import { startTracer } from './start-tracer.js'
+import type { Environment } from './environments.ts'
+import type { Call, Reply } from './start-application.ts'
+import { startTracer } from './start-tracer.ts'
 
 const [module, className, tracer, manifest] = process.argv.slice(2) as [string, string, Environment['tracer'], string]
 

@@ -1,7 +1,7 @@
 /** An application under dd-trace that keeps the spans which the tracer would send to its agent. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import * as mysql from '../../src/engines/mysql/index.js'
-import * as postgres from '../../src/engines/postgres/index.js'
+import * as mysql from '../../src/engines/mysql/index.ts'
+import * as postgres from '../../src/engines/postgres/index.ts'
 
 export interface Span {
   readonly traceId: string

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { DIMENSIONS, ENVIRONMENTS, type Environment } from './environments.js'
+import { DIMENSIONS, ENVIRONMENTS, type Environment } from './environments.ts'
 
 test('any two values of different dimensions meet in an environment', () => {
   const names = Object.keys(DIMENSIONS) as (keyof Environment)[]

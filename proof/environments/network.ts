@@ -1,8 +1,8 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
-import { withPort } from '../../test/support/database.js'
-import { CHEAP_LOGINS, type PgBouncerOptions, startPgBouncer } from '../../test/support/pgbouncer.js'
-import type { Environment } from './environments.js'
+import { withPort } from '../../test/support/database.ts'
+import { CHEAP_LOGINS, type PgBouncerOptions, startPgBouncer } from '../../test/support/pgbouncer.ts'
+import type { Environment } from './environments.ts'
 
 /** PgBouncer's default. In session mode, each connection of each pool needs a server connection of its own. */
 const SERVER_CONNECTIONS = { transaction: 20, session: 100 }

@@ -1,11 +1,11 @@
 /** Finds the programs and packages that environments need. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { programsOf } from '../../src/testing/postgres/packaged-programs.js'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { installDependencies, PROJECT } from '../../test/examples/install-example.js'
-import { pgBouncerMissing } from '../../test/support/pgbouncer.js'
-import type { Environment } from './environments.js'
+import { programsOf } from '../../src/testing/postgres/packaged-programs.ts'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { installDependencies, PROJECT } from '../../test/examples/install-example.ts'
+import { pgBouncerMissing } from '../../test/support/pgbouncer.ts'
+import type { Environment } from './environments.ts'
 
 /** Root's test servers run as this user. */
 const NOBODY = { uid: 65_534, gid: 65_534 }

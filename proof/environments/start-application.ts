@@ -2,8 +2,8 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
-import type { Environment } from './environments.js'
-import { stackManifest } from './programs.js'
+import type { Environment } from './environments.ts'
+import { stackManifest } from './programs.ts'
 
 export interface Call {
   readonly id: number

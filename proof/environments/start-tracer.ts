@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { createRequire } from 'node:module'
 import type { AddressInfo } from 'node:net'
-import type { Environment } from './environments.js'
+import type { Environment } from './environments.ts'
 
 /** Runs `work` in a span, as the handler of a request runs. */
 export type Traced = (work: () => Promise<unknown>) => Promise<unknown>

@@ -1,11 +1,11 @@
 import { constants } from 'node:os'
 import * as fc from 'fast-check'
-import { EXIT } from '../../src/cli/command.js'
-import { COMMANDS, runCommandLine } from '../../src/cli/command-line.js'
-import { Terminal } from '../../src/cli/terminal.js'
-import { hostileText } from './hostile-text.js'
-import { mayBeAddress, type OwnAddress, openOwnAddress } from './own-address.js'
-import { Tally, type Target } from './target.js'
+import { EXIT } from '../../src/cli/command.ts'
+import { COMMANDS, runCommandLine } from '../../src/cli/command-line.ts'
+import { Terminal } from '../../src/cli/terminal.ts'
+import { hostileText } from './hostile-text.ts'
+import { mayBeAddress, type OwnAddress, openOwnAddress } from './own-address.ts'
+import { Tally, type Target } from './target.ts'
 
 /** All options that the help pages name. */
 const OPTIONS = [...new Set(COMMANDS.flatMap(({ help }) => help.match(/--[a-z-]+/g) ?? []))]

@@ -1,6 +1,6 @@
-import { type Cell, table } from '../../src/cli/table.js'
-import { type Paint, printable } from '../../src/cli/terminal.js'
-import { type FuzzReport, replayCommand, type Totals } from './fuzz.js'
+import { type Cell, table } from '../../src/cli/table.ts'
+import { type Paint, printable } from '../../src/cli/terminal.ts'
+import { type FuzzReport, replayCommand, type Totals } from './fuzz.ts'
 
 const COLUMNS = [
   { title: 'target' },

@@ -1,11 +1,11 @@
 import { createHmac } from 'node:crypto'
 import * as fc from 'fast-check'
-import { Position } from '../../src/core/position/position.js'
-import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import { TokenCodec } from '../../src/core/token/codec.js'
-import { allWrites, EMPTY_HISTORY, type History, joinHistories } from '../../src/core/token/history.js'
-import { BINDING_BYTES, SIGNATURE_BYTES } from '../../src/core/token/layout.js'
-import { hostileText } from './hostile-text.js'
+import { Position } from '../../src/core/position/position.ts'
+import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { TokenCodec } from '../../src/core/token/codec.ts'
+import { allWrites, EMPTY_HISTORY, type History, joinHistories } from '../../src/core/token/history.ts'
+import { BINDING_BYTES, SIGNATURE_BYTES } from '../../src/core/token/layout.ts'
+import { hostileText } from './hostile-text.ts'
 
 export const SECRETS = ['the signing secret of this run', 'the secret before it, still accepted']
 const STRANGER = 'a secret that nobody here knows'

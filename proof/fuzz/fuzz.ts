@@ -1,6 +1,6 @@
-import { type Failure, runBatch } from './run-batch.js'
-import { catchUncaught } from './run-case.js'
-import type { Finding, Target, TargetSource } from './target.js'
+import { type Failure, runBatch } from './run-batch.ts'
+import { catchUncaught } from './run-case.ts'
+import type { Finding, Target, TargetSource } from './target.ts'
 
 /** The length of a target's turn. Short turns give each target its share, whenever the time is over. */
 const TURN_MS = 1_000

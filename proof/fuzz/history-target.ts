@@ -1,13 +1,13 @@
 import { Readable } from 'node:stream'
 import * as fc from 'fast-check'
-import { checkHistory } from '../../src/testing/history/check-history.js'
-import { describeViolation } from '../../src/testing/history/describe-violation.js'
-import { HistoryError } from '../../src/testing/history/history-error.js'
-import { readHistory } from '../../src/testing/history/read-history.js'
-import type { HistoryRecord } from '../../src/testing/history/record.js'
-import type { HistoryReport } from '../../src/testing/history/report.js'
-import { hostileText } from './hostile-text.js'
-import { type Finding, Tally, type Target } from './target.js'
+import { checkHistory } from '../../src/testing/history/check-history.ts'
+import { describeViolation } from '../../src/testing/history/describe-violation.ts'
+import { HistoryError } from '../../src/testing/history/history-error.ts'
+import { readHistory } from '../../src/testing/history/read-history.ts'
+import type { HistoryRecord } from '../../src/testing/history/record.ts'
+import type { HistoryReport } from '../../src/testing/history/report.ts'
+import { hostileText } from './hostile-text.ts'
+import { type Finding, Tally, type Target } from './target.ts'
 
 const key = fc.constantFrom('a', 'b', '__proto__')
 const value = fc.oneof(

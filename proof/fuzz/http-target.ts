@@ -1,13 +1,13 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import * as fc from 'fast-check'
-import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/core/session/session.js'
-import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import { TokenCodec } from '../../src/core/token/codec.js'
-import { EMPTY_HISTORY, type History, includesHistory, joinHistories, sameHistory } from '../../src/core/token/history.js'
-import { type Exchange, type HttpDatabase, type HttpSession, tokenExchange } from '../../src/http/exchange.js'
-import { COUNTED_ISSUERS, forge, isForeign, issued, SECRETS, user, withSeenWritesOf } from './forged-tokens.js'
-import { hostileText } from './hostile-text.js'
-import { type Finding, Tally, type Target } from './target.js'
+import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/core/session/session.ts'
+import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { TokenCodec } from '../../src/core/token/codec.ts'
+import { EMPTY_HISTORY, type History, includesHistory, joinHistories, sameHistory } from '../../src/core/token/history.ts'
+import { type Exchange, type HttpDatabase, type HttpSession, tokenExchange } from '../../src/http/exchange.ts'
+import { COUNTED_ISSUERS, forge, isForeign, issued, SECRETS, user, withSeenWritesOf } from './forged-tokens.ts'
+import { hostileText } from './hostile-text.ts'
+import { type Finding, Tally, type Target } from './target.ts'
 
 class FuzzSession extends Session implements HttpSession {
   readonly #scope: AsyncLocalStorage<FuzzSession>

@@ -26,12 +26,12 @@
  * printed with the command that repeats it.
  */
 import { randomInt } from 'node:crypto'
-import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'
-import { describeError, UsageError } from '../../src/cli/errors.js'
-import { Terminal } from '../../src/cli/terminal.js'
-import { describeReport } from './describe-report.js'
-import { type FuzzReport, fuzz, replayCommand } from './fuzz.js'
-import { TARGETS } from './targets.js'
+import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.ts'
+import { describeError, UsageError } from '../../src/cli/errors.ts'
+import { Terminal } from '../../src/cli/terminal.ts'
+import { describeReport } from './describe-report.ts'
+import { type FuzzReport, fuzz, replayCommand } from './fuzz.ts'
+import { TARGETS } from './targets.ts'
 
 const HELP = `Sends bad input to every part of Tidemark that takes input from outside.
 

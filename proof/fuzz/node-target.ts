@@ -1,9 +1,9 @@
 import { createServer } from 'node:http'
 import { type AddressInfo, connect } from 'node:net'
 import * as fc from 'fast-check'
-import { readYourWrites } from '../../src/http/node.js'
-import { checkSessionHistory, FuzzDatabase, type HttpCase, type HttpTargetOptions, httpCases } from './http-target.js'
-import { Tally, type Target } from './target.js'
+import { readYourWrites } from '../../src/http/node.ts'
+import { checkSessionHistory, FuzzDatabase, type HttpCase, type HttpTargetOptions, httpCases } from './http-target.ts'
+import { Tally, type Target } from './target.ts'
 
 interface NodeCase {
   readonly case: HttpCase

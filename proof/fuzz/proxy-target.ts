@@ -1,14 +1,14 @@
 import { connect, type Socket } from 'node:net'
 import * as fc from 'fast-check'
-import { MissingPeerError } from '../../src/core/support/errors.js'
-import { openServer } from '../../src/proxy/login/open-server.js'
-import { keysOf } from '../../src/proxy/login/scram.js'
-import { openProxy } from '../../src/proxy/open-proxy.js'
-import * as wire from '../../src/proxy/wire/index.js'
-import { startCluster } from '../../src/testing/index.js'
-import { type Finding, Tally, type Target } from './target.js'
-import { damaged, openings, passwordMessages, wellFormed } from './wire-messages.js'
-import { cutAtOnce } from './wire-target.js'
+import { MissingPeerError } from '../../src/core/support/errors.ts'
+import { openServer } from '../../src/proxy/login/open-server.ts'
+import { keysOf } from '../../src/proxy/login/scram.ts'
+import { openProxy } from '../../src/proxy/open-proxy.ts'
+import * as wire from '../../src/proxy/wire/index.ts'
+import { startCluster } from '../../src/testing/index.ts'
+import { type Finding, Tally, type Target } from './target.ts'
+import { damaged, openings, passwordMessages, wellFormed } from './wire-messages.ts'
+import { cutAtOnce } from './wire-target.ts'
 
 const DEADLINE_MS = 30_000
 const SCHEMA = `create role app login password 'secret'; create table items (id int primary key);

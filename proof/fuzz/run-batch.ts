@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
-import { runCase } from './run-case.js'
-import type { Finding, Target } from './target.js'
+import { runCase } from './run-case.ts'
+import type { Finding, Target } from './target.ts'
 
 export interface BatchOptions {
   /** Determines all cases of the batch. */

@@ -1,4 +1,4 @@
-import type { Finding, Target } from './target.js'
+import type { Finding, Target } from './target.ts'
 
 /** How often a slow case is measured. A busy machine is slow only sometimes; a slow case is slow every time. */
 const TIMINGS = 3

@@ -1,18 +1,18 @@
 import * as fc from 'fast-check'
-import { Cluster } from '../../src/core/cluster/cluster.js'
-import { WaitingRoom } from '../../src/core/cluster/waiting-room.js'
-import type { Outcome } from '../../src/core/events/outcome.js'
-import type { Node } from '../../src/core/node/node.js'
-import { DEFAULT_LADDER } from '../../src/core/routing/fastest.js'
-import { fenceOf } from '../../src/core/routing/fence.js'
-import { Router } from '../../src/core/routing/router.js'
-import { Walk } from '../../src/core/routing/walk.js'
-import { Session, type Tokens } from '../../src/core/session/session.js'
-import type { Clock } from '../../src/core/support/clock.js'
-import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import { TokenCodec, type TokenCodecOptions } from '../../src/core/token/codec.js'
-import { type Guarantee, type History, sameHistory } from '../../src/core/token/history.js'
-import { TokenRejectedError } from '../../src/core/token/layout.js'
+import { Cluster } from '../../src/core/cluster/cluster.ts'
+import { WaitingRoom } from '../../src/core/cluster/waiting-room.ts'
+import type { Outcome } from '../../src/core/events/outcome.ts'
+import type { Node } from '../../src/core/node/node.ts'
+import { DEFAULT_LADDER } from '../../src/core/routing/fastest.ts'
+import { fenceOf } from '../../src/core/routing/fence.ts'
+import { Router } from '../../src/core/routing/router.ts'
+import { Walk } from '../../src/core/routing/walk.ts'
+import { Session, type Tokens } from '../../src/core/session/session.ts'
+import type { Clock } from '../../src/core/support/clock.ts'
+import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { TokenCodec, type TokenCodecOptions } from '../../src/core/token/codec.ts'
+import { type Guarantee, type History, sameHistory } from '../../src/core/token/history.ts'
+import { TokenRejectedError } from '../../src/core/token/layout.ts'
 import {
   ACCEPTED_ISSUERS,
   COUNTED_ISSUERS,
@@ -23,8 +23,8 @@ import {
   SECRETS,
   user,
   withSeenWritesOf,
-} from './forged-tokens.js'
-import { type Finding, Tally, type Target } from './target.js'
+} from './forged-tokens.ts'
+import { type Finding, Tally, type Target } from './target.ts'
 
 interface TokenCase {
   readonly user: string | undefined

@@ -1,6 +1,6 @@
 /** Streams of PostgreSQL's protocol: well-formed messages, and the ways to damage them. */
 import * as fc from 'fast-check'
-import * as wire from '../../src/proxy/wire/index.js'
+import * as wire from '../../src/proxy/wire/index.ts'
 
 const STATEMENTS = [
   'select 1',

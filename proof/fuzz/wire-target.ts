@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
-import * as wire from '../../src/proxy/wire/index.js'
-import { Tally, type Target } from './target.js'
-import { damaged, openings, wellFormed } from './wire-messages.js'
+import * as wire from '../../src/proxy/wire/index.ts'
+import { Tally, type Target } from './target.ts'
+import { damaged, openings, wellFormed } from './wire-messages.ts'
 
 const MAX_BYTES = 10_000
 const DECODERS = [

@@ -1,5 +1,5 @@
 /** The rules of reading by table that the simulator cannot check: it has no schema, and its runs end before a rest begins. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const onServers = (name: string) => ['test/postgres/guarantees/latest-by-table.long.test.ts', name] as const
 const byDefault = (name: string) => ['test/core/by-table.test.ts', name] as const

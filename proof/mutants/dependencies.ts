@@ -1,5 +1,5 @@
 /** What a read depends on besides replicated rows. Each mutant lets a replica give its own answer. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const CATALOG = [
   'test/postgres/statements/catalog-sameness.long.test.ts',

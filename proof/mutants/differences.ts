@@ -1,5 +1,5 @@
 /** The rules that keep reads off a replica which could answer differently from the primary. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const differing = (name: string) =>
   ['test/mysql/differing-replica.long.test.ts', `a replica that differs, on MariaDB ${name}`] as const

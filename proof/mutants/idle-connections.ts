@@ -1,5 +1,5 @@
 /** The rules for the connections that stay out of the driver's pool for a moment, and for taking an idle one from that pool. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const frozen = (name: string) => ['test/postgres/connections/frozen-process.test.ts', name] as const
 const fake = (name: string) => ['test/postgres/connections/fake-timers.test.ts', name] as const

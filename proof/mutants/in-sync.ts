@@ -1,5 +1,5 @@
 /** The rules of in-sync replicas. Chance is too slow for them, so each has a scripted schedule on simulated servers. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const missed = (when: string) => ['test/core/in-sync.test.ts', `no write is missed ${when}`] as const
 const UNNOTICED = missed("when the writer's entry has ended unnoticed")

@@ -1,5 +1,5 @@
 /** The rules for a cancelled statement, and for a primary whose polls are late. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const cancelled = (name: string) =>
   ['test/pool/plain-transactions.long.test.ts', `a statement that is cancelled before it is sent ${name}`] as const

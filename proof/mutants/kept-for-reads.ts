@@ -1,5 +1,5 @@
 /** What statements keep instead of computing it again. Each mutant forgets to update one such value. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const UPDATE_ROUTING = '\n    Object.assign(this.executor.context, this.#routing)'
 

@@ -1,5 +1,5 @@
 /** The rules for the lookup of an API key through `db.primary.pool`. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const rule = (name: string) => ['test/rules/key-clients.long.test.ts', `clients with a key, on PostgreSQL ${name}`] as const
 

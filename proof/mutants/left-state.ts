@@ -1,5 +1,5 @@
 /** The safety rules for state that stays with its caller. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const testIn = (suite: string) => (name: string) =>
   ['test/orm/left-state.long.test.ts', `unused state, on PostgreSQL ${suite} ${name}`] as const

@@ -5,10 +5,10 @@
  */
 import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { patched } from '../sim/mutants/mutated-tree.js'
-import { MUTANTS } from './index.js'
-import type { SourceMutant } from './mutant.js'
-import { MutatingVitest } from './mutating-vitest.js'
+import { patched } from '../sim/mutants/mutated-tree.ts'
+import { MUTANTS } from './index.ts'
+import type { SourceMutant } from './mutant.ts'
+import { MutatingVitest } from './mutating-vitest.ts'
 
 /** Each job is a Vitest with its own test servers. */
 const JOBS = Math.min(availableParallelism(), 4)

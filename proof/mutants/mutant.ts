@@ -1,4 +1,4 @@
-import type { Edit } from '../sim/mutants/mutant.js'
+import type { Edit } from '../sim/mutants/mutant.ts'
 
 /** A version of the source in which one safety rule is deliberately broken, and the test that must fail on it. */
 export interface SourceMutant extends Edit {

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { patched } from '../sim/mutants/mutated-tree.js'
-import { MUTANTS } from './index.js'
+import { patched } from '../sim/mutants/mutated-tree.ts'
+import { MUTANTS } from './index.ts'
 
 test('each mutant has a name of its own, still applies to the source, and names a file of tests', () => {
   expect(new Set(MUTANTS.map(({ name }) => name)).size).toBe(MUTANTS.length)

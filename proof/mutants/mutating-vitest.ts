@@ -2,8 +2,8 @@
 import { resolve } from 'node:path'
 import type { TestError } from 'vitest'
 import { createVitest, type TestCase, type Vitest } from 'vitest/node'
-import { patched } from '../sim/mutants/mutated-tree.js'
-import type { SourceMutant } from './mutant.js'
+import { patched } from '../sim/mutants/mutated-tree.ts'
+import type { SourceMutant } from './mutant.ts'
 
 /** `late`: the test has failed only by running out of time, also in `expect.poll`. */
 type State = 'passed' | 'failed' | 'late'

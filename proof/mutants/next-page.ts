@@ -1,5 +1,5 @@
 /** The floors after a change of user, a logout that wrote, and the redirect of a GET with `latest`. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const rule = (name: string) => ['test/http/next-page.test.ts', name] as const
 const seesRow = (flow: string, client = 'a browser') => rule(`after ${flow}, ${client} sees the row, and returns to the replica`)

@@ -1,5 +1,5 @@
 /** A hook or a patch that is added after the first query counts from the next statement on. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const rule = (name: string) => ['test/orm/knex-single-statements.long.test.ts', `knex the very next read ${name}`] as const
 const PATCH = rule('after a patch gets a client, until the patch is removed')

@@ -1,5 +1,5 @@
 /** The safety rules of PostgreSQL's request planner. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const testIn = (file: string) => (test: string) => [`test/postgres/${file}.test.ts`, test] as const
 const inRequest = testIn('protocol/capture-in-request.long')

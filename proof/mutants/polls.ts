@@ -1,5 +1,5 @@
 /** Results that are kept from one poll to the next. Each mutant keeps one although its cause has changed. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const choice = (name: string) => ['src/core/failover/standing-choice.test.ts', name] as const
 const newFact = (fact: string) => choice(`a new ${fact} causes an election`)

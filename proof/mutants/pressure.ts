@@ -1,5 +1,5 @@
 /** The rules for a primary that is full, and for how long a read waits for a replica. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const full = (name: string) => ['test/core/full-primary.test.ts', name] as const
 const moved = (name: string) =>

@@ -1,5 +1,5 @@
 /** The rules that keep writes off a wrong primary, and that report what a failover has lost. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const ofSystems = (name: string) => ['src/core/failover/system-check.test.ts', `without a configured primary ${name}`] as const
 const ofLosses = (name: string) => ['test/core/failover-losses.test.ts', `with LSNs ${name}`] as const

@@ -1,5 +1,5 @@
 /** The safety rules of the proxy's router. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const testIn = (file: string) => (test: string) => [`test/proxy/${file}.test.ts`, test] as const
 const routing = testIn('routing.long')

@@ -1,5 +1,5 @@
 /** The rules of the adapters' option `readers`. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const rule = (name: string) => ['test/orm/readers/readers.long.test.ts', `readers, on PostgreSQL with ${name}`] as const
 const refusal = (orm: string) =>

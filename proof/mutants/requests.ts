@@ -1,5 +1,5 @@
 /** The rules that say what a request's reads must see. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const rule = (name: string) => ['test/http/request-rules.long.test.ts', name] as const
 const through = (adapter: string, name: string) => rule(`with a store: false ${adapter} ${name}`)

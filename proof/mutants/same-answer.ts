@@ -1,5 +1,5 @@
 /** A replica that has every commit, but another clock than the primary, or commits that the primary still holds. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const clockCheck = (name: string) => ['src/core/read/clock-check.test.ts', name] as const
 const AHEAD = [

@@ -1,5 +1,5 @@
 /** The rules that keep an uncommitted value out of the session cache. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const SUITE = 'the session cache and degraded reads work from an ORM, on PostgreSQL Drizzle'
 const rule = (name: string) => ['test/rules/session-cache.long.test.ts', `${SUITE} ${name}`] as const

@@ -1,5 +1,5 @@
 /** What a reset keeps of a connection's setup, and when a listener's statements may be replayed. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const unit = (name: string) => ['src/engines/sql/connections/repeated-set-up.test.ts', name] as const
 const lasting = (name: string) => ['test/rules/lasting-set-up.long.test.ts', name] as const

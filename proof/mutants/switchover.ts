@@ -1,5 +1,5 @@
 /** The rules for waiting out a switchover, and for waking. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const simulated = (name: string) => ['test/core/failover-wait.test.ts', name] as const
 const real = (name: string) => ['test/engines/switchover.long.test.ts', name] as const

@@ -1,5 +1,5 @@
 /** Floors, stored positions and merged writes, where a token leaves its request or returns to it. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const nextPage = (name: string) => ['test/http/next-page.test.ts', name] as const
 const merged = (name: string) => ['test/http/merged-writes.test.ts', name] as const

@@ -1,5 +1,5 @@
 /** The rules of `db.primary.pool` and `db.replica.pool`. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const rule = (name: string) =>
   ['test/rules/two-pools.long.test.ts', `two pools keep their routing, on PostgreSQL ${name}`] as const

@@ -1,5 +1,5 @@
 /** The rules for stuck, overloaded and promoted replicas. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const simulated = (name: string) => ['src/core/routing/moves.test.ts', name] as const
 const real = (name: string) => ['test/engines/unhealthy-replicas.long.test.ts', name] as const

@@ -1,5 +1,5 @@
 /** The rules that keep the options of `db.withOptions()` away from other statements. */
-import { mutantsOf, type SourceMutant } from './mutant.js'
+import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const SUITE = 'options reach the statements of their function, and no others, on PostgreSQL'
 const rule = (name: string) => ['test/rules/with-options.long.test.ts', `${SUITE} ${name}`] as const

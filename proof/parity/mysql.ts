@@ -1,9 +1,9 @@
 import { once } from 'node:events'
 import mysql from 'mysql2'
 import type { Connection, PoolConnection, ResultSetHeader } from 'mysql2/promise'
-import { tidemark } from '../../src/engines/mysql/index.js'
-import type { Environment } from '../environments/environments.js'
-import { type Habits, MODES, type ParityEngine, QUIET, type Servers, type Way } from './way.js'
+import { tidemark } from '../../src/engines/mysql/index.ts'
+import type { Environment } from '../environments/environments.ts'
+import { type Habits, MODES, type ParityEngine, QUIET, type Servers, type Way } from './way.ts'
 
 const INSERT = 'INSERT INTO notes VALUES (?)'
 const FIND = 'SELECT count(*) AS n FROM notes WHERE id = ?'

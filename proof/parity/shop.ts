@@ -1,10 +1,10 @@
 /** The application of the parity tests. It runs the same pages on the driver's pool and on each way to use Tidemark. */
 import { deepStrictEqual } from 'node:assert'
 import { setTimeout as sleep, setImmediate as tick } from 'node:timers/promises'
-import type { Environment } from '../environments/environments.js'
-import { MYSQL } from './mysql.js'
-import { POSTGRES } from './postgres.js'
-import type { Pool, Queryable, Servers, Way } from './way.js'
+import type { Environment } from '../environments/environments.ts'
+import { MYSQL } from './mysql.ts'
+import { POSTGRES } from './postgres.ts'
+import type { Pool, Queryable, Servers, Way } from './way.ts'
 
 type Page = (pool: Pool) => Promise<unknown>
 

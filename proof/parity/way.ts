@@ -1,6 +1,6 @@
 /** What the parity tests need of a pool, whichever driver it has. */
-import type { Stats } from '../../src/core/events/stats.js'
-import type { Environment } from '../environments/environments.js'
+import type { Stats } from '../../src/core/events/stats.ts'
+import type { Environment } from '../environments/environments.ts'
 
 export interface Queryable {
   readonly query: (sql: string) => Promise<unknown[]>

@@ -2,16 +2,16 @@
  * The bad day: the primary's pool is full of writes, and the replica lags, so it serves nothing. `db.pool` is compared with one
  * plain pool. A row lock holds the queue still, so the results do not depend on the machine's speed.
  */
-import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.js'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { SECRET } from '../../test/support/database.js'
-import { partsOf } from '../../test/support/inside.js'
-import { PATIENCE_MS } from '../../test/support/patience.js'
-import { whilePaused } from '../../test/support/replicas.js'
-import { until } from '../../test/support/until.js'
-import { QUIET } from '../parity/way.js'
-import { type DriverPool, openDatabase, plainPool, wrap } from './drivers.js'
-import { PAUSED_REPLICA, type Servers } from './servers.js'
+import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.ts'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { SECRET } from '../../test/support/database.ts'
+import { partsOf } from '../../test/support/inside.ts'
+import { PATIENCE_MS } from '../../test/support/patience.ts'
+import { whilePaused } from '../../test/support/replicas.ts'
+import { until } from '../../test/support/until.ts'
+import { QUIET } from '../parity/way.ts'
+import { type DriverPool, openDatabase, plainPool, wrap } from './drivers.ts'
+import { PAUSED_REPLICA, type Servers } from './servers.ts'
 
 export const POOL_SIZE = 4
 /** The backlog ahead of the reads. As many writes follow them. */

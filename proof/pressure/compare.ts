@@ -1,9 +1,9 @@
 /** Runs rows of the comparison together, each on its plain pools and on Tidemark's. */
-import { whilePaused } from '../../test/support/replicas.js'
-import { nameOf, type Row } from './row.js'
-import { PAUSED_REPLICA, type Servers } from './servers.js'
-import { Shop } from './shop.js'
-import { Workload } from './workload.js'
+import { whilePaused } from '../../test/support/replicas.ts'
+import { nameOf, type Row } from './row.ts'
+import { PAUSED_REPLICA, type Servers } from './servers.ts'
+import { Shop } from './shop.ts'
+import { Workload } from './workload.ts'
 
 export interface Comparison {
   /** The operations that each side has finished, in all rows. */

@@ -2,9 +2,9 @@
 import mysql from 'mysql2'
 import type { Connection } from 'mysql2/promise'
 import pg from 'pg'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
-import { type Engine, LONG_TIMEOUT_MS, type Pool, type Query, type Rows, type Stack, type Target } from './stack.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { type Engine, LONG_TIMEOUT_MS, type Pool, type Query, type Rows, type Stack, type Target } from './stack.ts'
 
 export interface DriverPool extends Pool {
   end(): Promise<unknown>

@@ -2,11 +2,11 @@
 import knex, { type Knex } from 'knex'
 import { type Options, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource, type DataSourceOptions } from 'typeorm'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { attach as attachKnex } from '../../src/orm/knex/index.js'
-import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
-import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
-import { LONG_TIMEOUT_MS, type Pool, type Rows, type Stack, type Target } from './stack.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { attach as attachKnex } from '../../src/orm/knex/index.ts'
+import { attach as attachSequelize } from '../../src/orm/sequelize/index.ts'
+import { attach as attachTypeorm } from '../../src/orm/typeorm/index.ts'
+import { LONG_TIMEOUT_MS, type Pool, type Rows, type Stack, type Target } from './stack.ts'
 
 type Side = 'writer' | 'reader'
 

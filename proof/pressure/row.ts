@@ -1,9 +1,9 @@
 /** What the rows of the comparison differ in. `table.ts` combines them. */
 
-import { slotLimits } from '../../src/core/routing/primary.js'
-import { DEFAULTS } from '../../src/engines/sql/config.js'
-import { fastest, memoryTokenStore } from '../../src/index.js'
-import { LONG_TIMEOUT_MS, type Stack, type Target } from './stack.js'
+import { slotLimits } from '../../src/core/routing/primary.ts'
+import { DEFAULTS } from '../../src/engines/sql/config.ts'
+import { fastest, memoryTokenStore } from '../../src/index.ts'
+import { LONG_TIMEOUT_MS, type Stack, type Target } from './stack.ts'
 
 export interface Row {
   readonly stack: Stack

@@ -1,9 +1,9 @@
 /** One engine's cluster, which all rows share. It has a replica that keeps up, and one that is paused while rows run. */
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { portOf } from '../../test/support/database.js'
-import { CHEAP_LOGINS, type PgBouncer, startPgBouncer } from '../../test/support/pgbouncer.js'
-import { type DriverPool, plainPool } from './drivers.js'
-import type { Engine } from './stack.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { portOf } from '../../test/support/database.ts'
+import { CHEAP_LOGINS, type PgBouncer, startPgBouncer } from '../../test/support/pgbouncer.ts'
+import { type DriverPool, plainPool } from './drivers.ts'
+import type { Engine } from './stack.ts'
 
 export const CURRENT_REPLICA = 'replica-1'
 export const PAUSED_REPLICA = 'replica-2'

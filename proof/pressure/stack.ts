@@ -1,6 +1,6 @@
 /** What the comparison needs of a way to get a write pool and a read pool. A new way implements `Stack`, and joins `table.ts`. */
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { PATIENCE_MS } from '../../test/support/patience.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { PATIENCE_MS } from '../../test/support/patience.ts'
 
 export type Engine = 'postgres' | 'mysql'
 export type Rows = Record<string, unknown>[]

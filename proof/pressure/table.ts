@@ -1,5 +1,5 @@
 /** The rows of the comparison, in batches. Most of a row's time is waiting, so the rows of a batch run together. */
-import { DRIVER_POOLS } from './drivers.js'
+import { DRIVER_POOLS } from './drivers.ts'
 import {
   KNEX_INSTANCES,
   SEQUELIZE_INSTANCES,
@@ -8,9 +8,9 @@ import {
   TYPEORM_INSTANCES,
   TYPEORM_REPLICATED_READER,
   typeormReplication,
-} from './orms.js'
-import { CONDITIONS, type Condition, type Row, SETTINGS, type Setting } from './row.js'
-import type { Stack } from './stack.js'
+} from './orms.ts'
+import { CONDITIONS, type Condition, type Row, SETTINGS, type Setting } from './row.ts'
+import type { Stack } from './stack.ts'
 
 export interface Batch {
   readonly name: string

@@ -1,4 +1,4 @@
-import { PATIENCE_MS } from '../../test/support/patience.js'
+import { PATIENCE_MS } from '../../test/support/patience.ts'
 
 /** The watchdog counts ticks, so a blocked event loop counts as one, however long it is. */
 const TICK_MS = 500

@@ -3,10 +3,10 @@
  * each scene notes a problem if its situation did not arise. Only the job takes a set time, because it must outlast timeouts.
  */
 import { setImmediate } from 'node:timers/promises'
-import { until } from '../../test/support/until.js'
-import { queueMsOf } from './row.js'
-import { ranOnPrimary, type Shop, type Visitor } from './shop.js'
-import { LONG_TIMEOUT_MS, type Pool, type Query, type Rows } from './stack.js'
+import { until } from '../../test/support/until.ts'
+import { queueMsOf } from './row.ts'
+import { ranOnPrimary, type Shop, type Visitor } from './shop.ts'
+import { LONG_TIMEOUT_MS, type Pool, type Query, type Rows } from './stack.ts'
 
 const JOB_READS = 200
 const REPORTS = 100

@@ -1,14 +1,14 @@
 /** Checks everything that happened against the checker's rules and the simulator's own rules. */
-import { checkHistory } from '../../src/testing/history/check-history.js'
-import type { HistoryRecord } from '../../src/testing/history/record.js'
-import { isExcused, withoutSilentLosses } from './excuses.js'
-import { checkErrors } from './held-writes.js'
-import { checkDiverged, checkOperations, checkOwnCaches, checkServers } from './own-rules.js'
-import { checkPages } from './pages.js'
-import { type Noted, recordOf } from './recorder.js'
-import { checkSharedWrites } from './shared-writes.js'
-import type { SimWorld } from './sim-world.js'
-import { Truth } from './truth.js'
+import { checkHistory } from '../../src/testing/history/check-history.ts'
+import type { HistoryRecord } from '../../src/testing/history/record.ts'
+import { isExcused, withoutSilentLosses } from './excuses.ts'
+import { checkErrors } from './held-writes.ts'
+import { checkDiverged, checkOperations, checkOwnCaches, checkServers } from './own-rules.ts'
+import { checkPages } from './pages.ts'
+import { type Noted, recordOf } from './recorder.ts'
+import { checkSharedWrites } from './shared-writes.ts'
+import type { SimWorld } from './sim-world.ts'
+import { Truth } from './truth.ts'
 
 /** Judges the world. Returns the history that the checker got. */
 export async function checkWorld(world: SimWorld): Promise<readonly HistoryRecord[]> {

@@ -1,7 +1,7 @@
 /** Actions that run in a copy of their request's session. The rules hold for them as if the session itself had run them. */
-import type { AppSession } from './app-session.js'
-import { Random } from './random.js'
-import type { ActionPlan, Copy, Schedule, Step } from './schedule.js'
+import type { AppSession } from './app-session.ts'
+import { Random } from './random.ts'
+import type { ActionPlan, Copy, Schedule, Step } from './schedule.ts'
 
 export const COPIES: readonly Copy[] = ['fork', 'fork by token', 'early fork']
 

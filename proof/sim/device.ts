@@ -1,5 +1,5 @@
-import type { DevicePlan } from './schedule.js'
-import { type TokenCarrier, tokenCarrier } from './token-carrier.js'
+import type { DevicePlan } from './schedule.ts'
+import { type TokenCarrier, tokenCarrier } from './token-carrier.ts'
 
 /** One device: it keeps tokens, and decides the order of its requests. */
 export class Device {

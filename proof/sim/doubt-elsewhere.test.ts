@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { playSchedule } from './play-schedule.js'
-import type { Fault, RequestStep, Schedule, Step } from './schedule.js'
+import { playSchedule } from './play-schedule.ts'
+import type { Fault, RequestStep, Schedule, Step } from './schedule.ts'
 
 /** The new primary's answer is lost, and the other router knows only the old primary. */
 describe('a world with two primaries', () => {

@@ -3,14 +3,14 @@
  * episodes that aim at the rules of commit wait. Each ends with a write, and a read by any router as soon as that is answered.
  */
 
-import { CLOCK_MARGIN } from '../../src/core/commit-wait/entry.js'
-import { drawInSyncFaults, IN_SYNC_MS } from './draw-in-sync.js'
-import { drawSchedule } from './draw-schedule.js'
-import { REPLICA_FIRST } from './final-reads.js'
-import { drawPages } from './pages.js'
-import { Random } from './random.js'
-import type { Fault, HeldWriteStep, Schedule, Step, World } from './schedule.js'
-import { drawLadder } from './strategies.js'
+import { CLOCK_MARGIN } from '../../src/core/commit-wait/entry.ts'
+import { drawInSyncFaults, IN_SYNC_MS } from './draw-in-sync.ts'
+import { drawSchedule } from './draw-schedule.ts'
+import { REPLICA_FIRST } from './final-reads.ts'
+import { drawPages } from './pages.ts'
+import { Random } from './random.ts'
+import type { Fault, HeldWriteStep, Schedule, Step, World } from './schedule.ts'
+import { drawLadder } from './strategies.ts'
 
 /** The fastest clock runs just within the margin of the slowest one. */
 const FASTEST = Math.sqrt(1 + 0.95 * CLOCK_MARGIN)

@@ -1,5 +1,5 @@
 /** Lets the routers of some worlds wait for the next primary. */
-import { Random } from './random.js'
+import { Random } from './random.ts'
 
 /** Of so many seeds, one has the option. */
 const WAITS_EVERY = 3

@@ -1,6 +1,6 @@
 /** Draws the faults, in storms with quiet times between them. Many defects show only after everything has recovered. */
-import type { Random } from './random.js'
-import type { Death, Fault, FaultStep, Target, World } from './schedule.js'
+import type { Random } from './random.ts'
+import type { Death, Fault, FaultStep, Target, World } from './schedule.ts'
 
 /**
  * The most new histories in one seed. A token has room for four histories. With more, it tells of a possible loss, whatever the

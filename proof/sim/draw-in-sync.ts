@@ -1,7 +1,7 @@
 /** Draws faults that outlast a lease, so that replicas leave the in-sync set and return. They overlap, and hit routers one by one. */
-import { LEASE_MS } from '../../src/core/commit-wait/entry.js'
-import type { Random } from './random.js'
-import type { Fault, Step, World } from './schedule.js'
+import { LEASE_MS } from '../../src/core/commit-wait/entry.ts'
+import type { Random } from './random.ts'
+import type { Fault, Step, World } from './schedule.ts'
 
 export const IN_SYNC_MS = 3 * LEASE_MS
 

@@ -2,9 +2,9 @@
  * Brings the guarantee `latest` into some schedules: for whole databases, for sessions and for single reads, with writers that
  * use no router. It has its own random generator, so the other schedules do not change.
  */
-import type { Random } from './random.js'
-import type { ActionPlan, Fault, FaultStep, OutsideWriteStep, SessionlessReadStep, Step, World } from './schedule.js'
-import { drawLadder } from './strategies.js'
+import type { Random } from './random.ts'
+import type { ActionPlan, Fault, FaultStep, OutsideWriteStep, SessionlessReadStep, Step, World } from './schedule.ts'
+import { drawLadder } from './strategies.ts'
 
 const SHARE_OF_SEEDS = 0.3
 /** Longer than a write takes. */

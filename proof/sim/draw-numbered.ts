@@ -2,8 +2,8 @@
  * Gives some schedules servers like MySQL's, which number their commits. It has its own random generator, so the other
  * schedules do not change.
  */
-import type { Random } from './random.js'
-import type { Fault, Step, World } from './schedule.js'
+import type { Random } from './random.ts'
+import type { Fault, Step, World } from './schedule.ts'
 
 /** Of so many seeds, one has such servers. */
 const EVERY = 5

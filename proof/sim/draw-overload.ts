@@ -1,6 +1,6 @@
 /** Adds a last phase to some schedules: replicas are overloaded, and one router gets more reads than they have room for. */
-import { Random } from './random.js'
-import type { Fault, RequestStep, Schedule, Step } from './schedule.js'
+import { Random } from './random.ts'
+import type { Fault, RequestStep, Schedule, Step } from './schedule.ts'
 
 const EVERY = 8
 const OVERLOAD_MS = 4_000

@@ -1,17 +1,17 @@
 /** Draws a whole schedule: the requests of all devices, and the faults. */
 
-import { drawFailoverWait } from './draw-failover-wait.js'
-import { drawFaults } from './draw-faults.js'
-import { drawLatest } from './draw-latest.js'
-import { drawNumbered } from './draw-numbered.js'
-import { drawSituations, firstRaces, RACES_MS } from './draw-situations.js'
-import { drawStuck } from './draw-stuck.js'
-import { drawWorld } from './draw-world.js'
-import { drawModel, fitFaults } from './fault-model.js'
-import { FINAL_ROUNDS } from './final-rounds.js'
-import { Random } from './random.js'
-import type { ActionPlan, DevicePlan, Fate, RequestStep, Schedule, Step, World } from './schedule.js'
-import { drawLadder } from './strategies.js'
+import { drawFailoverWait } from './draw-failover-wait.ts'
+import { drawFaults } from './draw-faults.ts'
+import { drawLatest } from './draw-latest.ts'
+import { drawNumbered } from './draw-numbered.ts'
+import { drawSituations, firstRaces, RACES_MS } from './draw-situations.ts'
+import { drawStuck } from './draw-stuck.ts'
+import { drawWorld } from './draw-world.ts'
+import { drawModel, fitFaults } from './fault-model.ts'
+import { FINAL_ROUNDS } from './final-rounds.ts'
+import { Random } from './random.ts'
+import type { ActionPlan, DevicePlan, Fate, RequestStep, Schedule, Step, World } from './schedule.ts'
+import { drawLadder } from './strategies.ts'
 
 /** The quiet time before the first fault, so that there are writes to lose, and after the last request. */
 const QUIET_MS = 200

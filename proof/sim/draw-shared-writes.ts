@@ -1,10 +1,10 @@
 /** Draws the world of a seed in which writes are shared with other users. It has the faults and requests of an ordinary world. */
-import { drawSchedule } from './draw-schedule.js'
-import { drawStoreCuts } from './draw-store-cuts.js'
-import { REPLICA_FIRST } from './final-reads.js'
-import { Random } from './random.js'
-import type { Fault, Schedule, SharedReadStep, SharedWriteStep, Step, World } from './schedule.js'
-import { MATES } from './shared-write-log.js'
+import { drawSchedule } from './draw-schedule.ts'
+import { drawStoreCuts } from './draw-store-cuts.ts'
+import { REPLICA_FIRST } from './final-reads.ts'
+import { Random } from './random.ts'
+import type { Fault, Schedule, SharedReadStep, SharedWriteStep, Step, World } from './schedule.ts'
+import { MATES } from './shared-write-log.ts'
 
 /** The part of the operations that are ordinary requests. */
 const REQUESTS = 0.4

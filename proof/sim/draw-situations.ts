@@ -2,8 +2,8 @@
  * Adds rare situations to a schedule. Chance alone would hardly ever create them, and some defects show only there. They have
  * their own random generator, so the rest of the schedule does not change.
  */
-import type { Random } from './random.js'
-import type { ActionPlan, Fault, FaultStep, RequestStep, Step, World } from './schedule.js'
+import type { Random } from './random.ts'
+import type { ActionPlan, Fault, FaultStep, RequestStep, Step, World } from './schedule.ts'
 
 /** Returns the world and the steps with the added situations. The steps are not sorted. */
 export function drawSituations(random: Random, drawn: World, steps: readonly Step[]): { world: World; steps: Step[] } {

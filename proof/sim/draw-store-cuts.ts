@@ -1,9 +1,9 @@
 /** Draws a token store like Redis: single processes lose their connection to it, and cannot report that to the store. */
-import { MARK_MS } from '../../src/core/store/store-mark.js'
-import { atOnce, plain } from './draw-situations.js'
-import { REPLICA_FIRST } from './final-reads.js'
-import { Random } from './random.js'
-import type { Fault, RequestStep, Schedule, Step, World } from './schedule.js'
+import { MARK_MS } from '../../src/core/store/store-mark.ts'
+import { atOnce, plain } from './draw-situations.ts'
+import { REPLICA_FIRST } from './final-reads.ts'
+import { Random } from './random.ts'
+import type { Fault, RequestStep, Schedule, Step, World } from './schedule.ts'
 
 /** The opening ends after this time. It comes first, because later requests queue and miss their moment. */
 const OPENING_MS = 12_000

@@ -1,8 +1,8 @@
 /** Draws an ending in which all replicas get stuck. Requests come while routers leave them, and while they catch up. */
-import { LAG_DEFAULTS } from '../../src/core/node/lag-limits.js'
-import { REPLICA_FIRST } from './final-reads.js'
-import type { Random } from './random.js'
-import type { RequestStep, Step, World } from './schedule.js'
+import { LAG_DEFAULTS } from '../../src/core/node/lag-limits.ts'
+import { REPLICA_FIRST } from './final-reads.ts'
+import type { Random } from './random.ts'
+import type { RequestStep, Step, World } from './schedule.ts'
 
 /** The devices' earlier requests have ended by then, as a rule. */
 const CALM_MS = 30_000

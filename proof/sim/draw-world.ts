@@ -1,8 +1,8 @@
 /** Draws the fixed part of a schedule: servers, routers, users and devices. */
-import { PRESET_NAMES, type PresetName } from '../../src/core/routing/presets.js'
-import type { Random } from './random.js'
-import type { DevicePlan, NodePlan, PolicyPlan, RouterPlan, StorePlan, World } from './schedule.js'
-import { drawLadder } from './strategies.js'
+import { PRESET_NAMES, type PresetName } from '../../src/core/routing/presets.ts'
+import type { Random } from './random.ts'
+import type { DevicePlan, NodePlan, PolicyPlan, RouterPlan, StorePlan, World } from './schedule.ts'
+import { drawLadder } from './strategies.ts'
 
 const REGIONS = ['eu', 'us'] as const
 

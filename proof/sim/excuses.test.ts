@@ -1,14 +1,14 @@
 /** Each excuse with its controls. The real checker finds the violations. */
 import { describe, expect, test } from 'vitest'
-import { checkHistory } from '../../src/testing/history/check-history.js'
-import type { Server } from '../simulated/server.js'
-import { grantOf, isExcused } from './excuses.js'
-import type { Assumption } from './fault-model.js'
-import { checkOperations, Violations } from './own-rules.js'
-import { type Noted, recordOf } from './recorder.js'
-import { Tally } from './seed-report.js'
-import { SilentLosses } from './silent-losses.js'
-import { Truth } from './truth.js'
+import { checkHistory } from '../../src/testing/history/check-history.ts'
+import type { Server } from '../simulated/server.ts'
+import { grantOf, isExcused } from './excuses.ts'
+import type { Assumption } from './fault-model.ts'
+import { checkOperations, Violations } from './own-rules.ts'
+import { type Noted, recordOf } from './recorder.ts'
+import { Tally } from './seed-report.ts'
+import { SilentLosses } from './silent-losses.ts'
+import { Truth } from './truth.ts'
 
 /** One key: `second` and `lost` have both replaced `first`. The primary `behind` has only `first`. */
 const TRUTH = new Truth(

@@ -2,13 +2,13 @@
  * Every case in which the simulator accepts a broken rule, or spares the routers a situation. Most are real wrong reads, which the
  * manual states as limits. A run prints how often each excuse was used. CONTRIBUTING.md says when one may be added.
  */
-import type { OperationRecord } from '../../src/testing/history/record.js'
-import type { Violation } from '../../src/testing/history/report.js'
-import type { Assumption } from './fault-model.js'
-import { type Noted, type Write, writesOf } from './recorder.js'
-import type { Tally } from './seed-report.js'
-import type { SilentLosses } from './silent-losses.js'
-import type { Truth } from './truth.js'
+import type { OperationRecord } from '../../src/testing/history/record.ts'
+import type { Violation } from '../../src/testing/history/report.ts'
+import type { Assumption } from './fault-model.ts'
+import { type Noted, type Write, writesOf } from './recorder.ts'
+import type { Tally } from './seed-report.ts'
+import type { SilentLosses } from './silent-losses.ts'
+import type { Truth } from './truth.ts'
 
 /** Each excuse, with the assumption that a world must have broken to use it. A `limit` holds inside the model, too. */
 export const EXCUSES = Object.freeze({

@@ -1,7 +1,7 @@
 /** Events that must happen at least once in a run of many seeds. The run proves nothing about an event that never happened. */
-import { COPIES } from './copies.js'
-import type { Focus } from './focus.js'
-import type { Coverage } from './seed-report.js'
+import { COPIES } from './copies.ts'
+import type { Focus } from './focus.ts'
+import type { Coverage } from './seed-report.ts'
 
 const FAULTS = [
   'crash', 'freeze', 'cut', 'cut-replication', 'slow-link', 'slow-replication', 'delay-replay', 'pause-replay', 'lose-answers', 'reset',

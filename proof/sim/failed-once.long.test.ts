@@ -1,12 +1,12 @@
 /** Reduced schedules of seeds that have failed. They are stored, so they stay the same when worlds are drawn differently. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import type { NumberedServer } from '../simulated/numbered-server.js'
-import { playSchedule } from './play-schedule.js'
-import { playRegions } from './regions/play-regions.js'
-import { ReusedNumbers } from './reused-numbers.js'
-import { SilentLosses } from './silent-losses.js'
-import type { SimWorld } from './sim-world.js'
+import type { NumberedServer } from '../simulated/numbered-server.ts'
+import { playSchedule } from './play-schedule.ts'
+import { playRegions } from './regions/play-regions.ts'
+import { ReusedNumbers } from './reused-numbers.ts'
+import { SilentLosses } from './silent-losses.ts'
+import type { SimWorld } from './sim-world.ts'
 
 const STORED = readFileSync(new URL('./failed-once.jsonl', import.meta.url), 'utf8')
   .trim()

@@ -1,7 +1,7 @@
 /** A simulated failover manager, which routers use as their authority. It never lies, but its answer may be outdated on arrival. */
-import type { Authority } from '../../src/core/cluster/authority.js'
-import type { Cluster } from '../../src/core/cluster/cluster.js'
-import type { SimulatedCluster } from '../simulated/cluster.js'
+import type { Authority } from '../../src/core/cluster/authority.ts'
+import type { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { SimulatedCluster } from '../simulated/cluster.ts'
 
 const ANSWER_MS = 2
 /** Longer than a failover takes, and shorter than the router's time-out. */

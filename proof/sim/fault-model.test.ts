@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { drawSchedule } from './draw-schedule.js'
-import { playSchedule } from './play-schedule.js'
-import type { Fault, Step } from './schedule.js'
+import { drawSchedule } from './draw-schedule.ts'
+import { playSchedule } from './play-schedule.ts'
+import type { Fault, Step } from './schedule.ts'
 
 const SCHEDULES = Array.from({ length: 400 }, (_, seed) => drawSchedule(seed, 100))
 

@@ -2,8 +2,8 @@
  * The fault model: what Tidemark assumes of servers and operators (docs/operation/failover.md, "What Tidemark assumes"). Half of the worlds
  * are kept inside it, and half of those have an authority. The other worlds may break any assumption.
  */
-import { Random } from './random.js'
-import type { Fault, FaultStep, ModelPlan, World } from './schedule.js'
+import { Random } from './random.ts'
+import type { Fault, FaultStep, ModelPlan, World } from './schedule.ts'
 
 /**
  * - `durability`: a primary keeps its commits through a crash, and no LSN or GTID is given to a second commit.

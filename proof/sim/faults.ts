@@ -2,13 +2,13 @@
  * Applies faults to the simulated cluster, and repairs them. Faults may overlap. So each repair changes only what is still in the
  * state in which its fault left it.
  */
-import type { SimulatedCluster } from '../simulated/cluster.js'
-import { changeMembers, unlist } from './membership.js'
-import { unseenFailover } from './quorum-outage.js'
-import { isNumbered } from './reused-numbers.js'
-import { hasLostCommit, rebuildStandbys, tidyRoles } from './roles.js'
-import type { Fault, Target } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
+import type { SimulatedCluster } from '../simulated/cluster.ts'
+import { changeMembers, unlist } from './membership.ts'
+import { unseenFailover } from './quorum-outage.ts'
+import { isNumbered } from './reused-numbers.ts'
+import { hasLostCommit, rebuildStandbys, tidyRoles } from './roles.ts'
+import type { Fault, Target } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
 
 /** After this time, routers have missed the old primary and write to the promoted one. */
 const USED_MS = 1_200

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { FillWatch } from './fill-watch.js'
-import { Violations } from './own-rules.js'
-import { Truth } from './truth.js'
+import { FillWatch } from './fill-watch.ts'
+import { Violations } from './own-rules.ts'
+import { Truth } from './truth.ts'
 
 const [OLD, NEW] = ['k', 'l']
 const [NOTHING, HAS_OLD] = ['an empty primary', 'a primary with k.1']

@@ -1,8 +1,8 @@
 /** Watches the values that enter the shared cache, for the rule `fills-stay-behind`. */
-import type { CacheStore } from '../../src/core/cache/cache-store.js'
-import type { ReadValue, WrittenValue } from '../../src/testing/history/record.js'
-import type { Facts } from './excuses.js'
-import type { Violations } from './own-rules.js'
+import type { CacheStore } from '../../src/core/cache/cache-store.ts'
+import type { ReadValue, WrittenValue } from '../../src/testing/history/record.ts'
+import type { Facts } from './excuses.ts'
+import type { Violations } from './own-rules.ts'
 
 interface Fill {
   readonly key: string

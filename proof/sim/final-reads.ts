@@ -1,15 +1,15 @@
 /** The final reads. After all repairs, every device reads a last time, and replicas must be able to serve. */
-import { hasAll } from '../../src/core/gtid/replica-gtids.js'
-import type { PositionRow } from '../simulated/protocol.js'
-import type { Server } from '../simulated/server.js'
-import { FINAL_ROUNDS } from './final-rounds.js'
-import { logOpenChange, readSessionless } from './outsiders.js'
-import { OWN_RULES } from './own-rules.js'
-import { request } from './requests.js'
-import { isNumbered } from './reused-numbers.js'
-import { MAX_CONNECTIONS } from './router-process.js'
-import type { ActionPlan, RequestStep, RungPlan } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
+import { hasAll } from '../../src/core/gtid/replica-gtids.ts'
+import type { PositionRow } from '../simulated/protocol.ts'
+import type { Server } from '../simulated/server.ts'
+import { FINAL_ROUNDS } from './final-rounds.ts'
+import { logOpenChange, readSessionless } from './outsiders.ts'
+import { OWN_RULES } from './own-rules.ts'
+import { request } from './requests.ts'
+import { isNumbered } from './reused-numbers.ts'
+import { MAX_CONNECTIONS } from './router-process.ts'
+import type { ActionPlan, RequestStep, RungPlan } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
 
 type Look = () => Promise<unknown>
 

@@ -1,4 +1,4 @@
-import type { Fault, Schedule, World } from './schedule.js'
+import type { Fault, Schedule, World } from './schedule.ts'
 
 /** Selects the seeds that can show a defect at all. Other seeds are skipped. */
 export interface Focus {

@@ -1,5 +1,5 @@
 /** Forges tokens. Routers must refuse them. */
-import type { RequestStep } from './schedule.js'
+import type { RequestStep } from './schedule.ts'
 
 /** A genuine token from a response. */
 export interface IssuedToken {

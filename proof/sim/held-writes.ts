@@ -1,14 +1,14 @@
 /** Writes with commit wait, each followed at once by a read of any router, and the rule for what their errors tell of. */
-import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import type { SimulatedDatabase } from '../simulated/simulated-database.js'
-import { abortAfter, writtenOf } from './actions.js'
-import { type Facts, mayMiss } from './excuses.js'
-import { applyFault } from './faults.js'
-import { beginOutside, readSessionless } from './outsiders.js'
-import { OWN_RULES, type Violations } from './own-rules.js'
-import type { Noted } from './recorder.js'
-import type { HeldWriteStep } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
+import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import type { SimulatedDatabase } from '../simulated/simulated-database.ts'
+import { abortAfter, writtenOf } from './actions.ts'
+import { type Facts, mayMiss } from './excuses.ts'
+import { applyFault } from './faults.ts'
+import { beginOutside, readSessionless } from './outsiders.ts'
+import { OWN_RULES, type Violations } from './own-rules.ts'
+import type { Noted } from './recorder.ts'
+import type { HeldWriteStep } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
 
 /** After this time a router has heard that its connections are broken. */
 const RESET_MS = 3

@@ -30,13 +30,13 @@
  * - The run fails if a mutant survives 1,000 seeds, or its line no longer exists.
  */
 import { constants } from 'node:os'
-import { EXIT } from '../../src/cli/command.js'
-import { describeError, UsageError } from '../../src/cli/errors.js'
-import { Terminal } from '../../src/cli/terminal.js'
-import { HELP, parseSimOptions } from './options.js'
-import { replaySeed } from './replay-seed.js'
-import { runAndReport } from './run-and-report.js'
-import { runMutantsAndReport } from './run-mutants-and-report.js'
+import { EXIT } from '../../src/cli/command.ts'
+import { describeError, UsageError } from '../../src/cli/errors.ts'
+import { Terminal } from '../../src/cli/terminal.ts'
+import { HELP, parseSimOptions } from './options.ts'
+import { replaySeed } from './replay-seed.ts'
+import { runAndReport } from './run-and-report.ts'
+import { runMutantsAndReport } from './run-mutants-and-report.ts'
 
 async function main(args: readonly string[], terminal: Terminal): Promise<number> {
   try {

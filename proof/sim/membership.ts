@@ -1,7 +1,7 @@
 /** Adds and removes servers while everything is running, one at a time, as the documentation requires. */
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import type { Fault } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import type { Fault } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
 
 type Change = Extract<Fault, { name: 'join' | 'leave' }>
 

@@ -2,8 +2,8 @@
  * Rows of two primaries on one replica. A replica with GTIDs has a commit of the old primary, and is pointed at a new one, which
  * lacks it. The replica applies the new primary's commits on top. PostgreSQL's standbys refuse that.
  */
-import type { SimulatedCluster } from '../simulated/cluster.js'
-import { NumberedServer } from '../simulated/numbered-server.js'
+import type { SimulatedCluster } from '../simulated/cluster.ts'
+import { NumberedServer } from '../simulated/numbered-server.ts'
 
 /** On a replica, the value `arriving` has replaced `held`. On its own primary, it had replaced another one. */
 export interface Mix {

@@ -1,7 +1,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import type { Events } from '../../src/core/events/events.js'
-import { UNRECORDED } from '../../src/core/store/mark-writer.js'
-import type { SimWorld } from './sim-world.js'
+import type { Events } from '../../src/core/events/events.ts'
+import { UNRECORDED } from '../../src/core/store/mark-writer.ts'
+import type { SimWorld } from './sim-world.ts'
 
 const NAMES = new Map<string, Map<string, string>>()
 

@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os'
-import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'
-import { UsageError } from '../../src/cli/errors.js'
+import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.ts'
+import { UsageError } from '../../src/cli/errors.ts'
 
 export const HELP = `Runs the real core on a simulated cluster in virtual time. Each seed gives one history, which a checker judges.
 

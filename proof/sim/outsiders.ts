@@ -1,13 +1,13 @@
 /** Clients without a session: writers that use no router, like `psql`, and readers with the guarantee `latest`. */
-import { TidemarkError } from '../../src/core/support/errors.js'
-import type { Connection } from '../simulated/connection.js'
-import type { Server } from '../simulated/server.js'
-import type { Row } from '../simulated/statements.js'
-import { LONGEST_MS, noteOutcome, valuesOf, writtenOf } from './actions.js'
-import type { Noted } from './recorder.js'
-import type { OutsideWriteStep, SessionlessReadStep } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
-import { ladderOf } from './strategies.js'
+import { TidemarkError } from '../../src/core/support/errors.ts'
+import type { Connection } from '../simulated/connection.ts'
+import type { Server } from '../simulated/server.ts'
+import type { Row } from '../simulated/statements.ts'
+import { LONGEST_MS, noteOutcome, valuesOf, writtenOf } from './actions.ts'
+import type { Noted } from './recorder.ts'
+import type { OutsideWriteStep, SessionlessReadStep } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
+import { ladderOf } from './strategies.ts'
 
 /** An outside writer waits this long for a server that does not answer. */
 const PATIENCE_MS = 2_000

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { checkDiverged, checkOwnCaches, Violations } from './own-rules.js'
-import type { Noted } from './recorder.js'
-import { SimWorld } from './sim-world.js'
-import { Truth } from './truth.js'
+import { checkDiverged, checkOwnCaches, Violations } from './own-rules.ts'
+import type { Noted } from './recorder.ts'
+import { SimWorld } from './sim-world.ts'
+import { Truth } from './truth.ts'
 
 const BASE = { session: 'ada', user: 'ada', device: 'ada-1', asked: 'read-your-writes' } as const
 /** Another user writes a value. She reads it, but the response is lost. Later her cache serves the value. */

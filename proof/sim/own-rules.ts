@@ -2,10 +2,10 @@
  * The simulator's own rules. The checker cannot judge them, since clients cannot see the necessary facts. So they use the state
  * of the simulated servers. Their names and texts are printed like those of the checker's rules.
  */
-import { type Facts, mayMiss } from './excuses.js'
-import { type Noted, type Write, writesOf } from './recorder.js'
-import type { Violation } from './seed-report.js'
-import type { Truth } from './truth.js'
+import { type Facts, mayMiss } from './excuses.ts'
+import { type Noted, type Write, writesOf } from './recorder.ts'
+import type { Violation } from './seed-report.ts'
+import type { Truth } from './truth.ts'
 
 export const OWN_RULES = Object.freeze({
   'known-user-without-token': 'A known user without a token sees the writes from their other devices',

@@ -1,14 +1,14 @@
 /** Pages: one session reads the same keys again and again while they are written. It must never see an older value. */
-import { primary } from '../../src/core/routing/primary.js'
-import { singleReplica } from '../../src/core/routing/single-replica.js'
-import { valuesOf } from './actions.js'
-import { type Facts, mayMiss } from './excuses.js'
-import { beginOutside } from './outsiders.js'
-import { OWN_RULES, type Violations } from './own-rules.js'
-import { Random } from './random.js'
-import type { Noted } from './recorder.js'
-import type { PageStep, Step } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
+import { primary } from '../../src/core/routing/primary.ts'
+import { singleReplica } from '../../src/core/routing/single-replica.ts'
+import { valuesOf } from './actions.ts'
+import { type Facts, mayMiss } from './excuses.ts'
+import { beginOutside } from './outsiders.ts'
+import { OWN_RULES, type Violations } from './own-rules.ts'
+import { Random } from './random.ts'
+import type { Noted } from './recorder.ts'
+import type { PageStep, Step } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
 
 const READS = 6
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { WaitingRoom } from '../../src/core/cluster/waiting-room.js'
-import { PRESETS } from '../../src/core/routing/presets.js'
-import { Router } from '../../src/core/routing/router.js'
-import { Walk } from '../../src/core/routing/walk.js'
-import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import { clusterAt, T1 } from '../../test/core/fixtures.js'
-import { countPinOverflows } from './pin-overflows.js'
+import { WaitingRoom } from '../../src/core/cluster/waiting-room.ts'
+import { PRESETS } from '../../src/core/routing/presets.ts'
+import { Router } from '../../src/core/routing/router.ts'
+import { Walk } from '../../src/core/routing/walk.ts'
+import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { clusterAt, T1 } from '../../test/core/fixtures.ts'
+import { countPinOverflows } from './pin-overflows.ts'
 
 test('an overflow is counted only once `sticky()` passes a pinned read on', async () => {
   const cluster = clusterAt(100, 100, 50)

@@ -1,5 +1,5 @@
-import type { SeedReport } from './seed-report.js'
-import type { SeedWorld } from './seed-worlds.js'
+import type { SeedReport } from './seed-report.ts'
+import type { SeedWorld } from './seed-worlds.ts'
 
 /** Plays one world of a seed, and judges the result. The same world gives the same report on every machine. */
 export async function playSeed(world: SeedWorld): Promise<SeedReport> {

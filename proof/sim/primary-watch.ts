@@ -1,7 +1,7 @@
-import type { Cluster } from '../../src/core/cluster/cluster.js'
-import type { Rule } from '../../src/core/failover/choice.js'
-import type { Claim } from '../../src/core/failover/claim.js'
-import type { Node } from '../../src/core/node/node.js'
+import type { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { Rule } from '../../src/core/failover/choice.ts'
+import type { Claim } from '../../src/core/failover/claim.ts'
+import type { Node } from '../../src/core/node/node.ts'
 
 /** A router has chosen `claim` in the place of `previous`. `decided`: the decision that it had found for `claim`. */
 interface Change {

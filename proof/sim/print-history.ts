@@ -1,6 +1,6 @@
-import type { Terminal } from '../../src/cli/terminal.js'
-import type { Played } from './play-schedule.js'
-import type { Violation } from './seed-report.js'
+import type { Terminal } from '../../src/cli/terminal.ts'
+import type { Played } from './play-schedule.ts'
+import type { Violation } from './seed-report.ts'
 
 /** The history as lines of text, ordered by time. Marks operations that break a rule. */
 export function historyLines({ records, events, violations }: Played): string[] {

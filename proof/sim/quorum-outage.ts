@@ -2,13 +2,13 @@
  * A world in which quorums must serve without a primary. First the primary is only down. Later a standby is promoted and dies
  * too, unseen by one router. That takes five servers, since a majority must be left.
  */
-import { drawNumbered } from './draw-numbered.js'
-import { RequestDrawer } from './draw-schedule.js'
-import { drawWorld } from './draw-world.js'
-import { Random } from './random.js'
-import { tidyRoles } from './roles.js'
-import type { Fault, RouterPlan, Schedule, Step, World } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
+import { drawNumbered } from './draw-numbered.ts'
+import { RequestDrawer } from './draw-schedule.ts'
+import { drawWorld } from './draw-world.ts'
+import { Random } from './random.ts'
+import { tidyRoles } from './roles.ts'
+import type { Fault, RouterPlan, Schedule, Step, World } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
 
 /** The length of each outage, and of each healthy period around them. */
 const PHASE_MS = 2_000

@@ -1,4 +1,4 @@
-import { Random as Generator } from '../simulated/random.js'
+import { Random as Generator } from '../simulated/random.ts'
 
 /** The random generator for schedules, with the distributions that they need. */
 export class Random extends Generator {

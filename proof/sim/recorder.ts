@@ -1,6 +1,6 @@
 /** Records the requests and answers of clients, as a history for the checker. */
-import type { AskedGuarantee, OperationRecord, ReadValue, WrittenValue } from '../../src/testing/history/record.js'
-import type { Mix } from './mixes.js'
+import type { AskedGuarantee, OperationRecord, ReadValue, WrittenValue } from '../../src/testing/history/record.ts'
+import type { Mix } from './mixes.ts'
 
 /** The value of each key on one server. */
 export type Values = ReadonlyMap<string, string>

@@ -1,11 +1,11 @@
-import { EXIT } from '../../src/cli/command.js'
-import { UsageError } from '../../src/cli/errors.js'
-import type { Terminal } from '../../src/cli/terminal.js'
-import { placeOf } from './fault-model.js'
-import { parseIndices } from './index-list.js'
-import type { ReplaySettings } from './options.js'
-import { historyLines, printViolations } from './print-history.js'
-import { oneCluster, type SeedWorld, severalRegions, withCommitWait, withSharedWrites } from './seed-worlds.js'
+import { EXIT } from '../../src/cli/command.ts'
+import { UsageError } from '../../src/cli/errors.ts'
+import type { Terminal } from '../../src/cli/terminal.ts'
+import { placeOf } from './fault-model.ts'
+import { parseIndices } from './index-list.ts'
+import type { ReplaySettings } from './options.ts'
+import { historyLines, printViolations } from './print-history.ts'
+import { oneCluster, type SeedWorld, severalRegions, withCommitWait, withSharedWrites } from './seed-worlds.ts'
 
 /**
  * Plays the worlds of one seed, or some steps of one of them, and prints the history: as text, or as JSON Lines for other tools.

@@ -1,16 +1,16 @@
 /** Pages with sessions: one HTTP request reads the same keys again and again while others write them. */
-import { DEFAULT_LADDER } from '../../src/core/routing/fastest.js'
-import type { Ladder } from '../../src/core/routing/ladder.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { singleReplica } from '../../src/core/routing/single-replica.js'
-import { valuesOf } from './actions.js'
-import type { AppSession } from './app-session.js'
-import { beginOutside } from './outsiders.js'
-import { Random } from './random.js'
-import type { Noted } from './recorder.js'
-import type { Running } from './router-process.js'
-import type { PageRead, RequestPageStep, Schedule } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
+import { DEFAULT_LADDER } from '../../src/core/routing/fastest.ts'
+import type { Ladder } from '../../src/core/routing/ladder.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { singleReplica } from '../../src/core/routing/single-replica.ts'
+import { valuesOf } from './actions.ts'
+import type { AppSession } from './app-session.ts'
+import { beginOutside } from './outsiders.ts'
+import { Random } from './random.ts'
+import type { Noted } from './recorder.ts'
+import type { Running } from './router-process.ts'
+import type { PageRead, RequestPageStep, Schedule } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
 
 /** Of so many seeds, one has such pages. */
 const PAGES_EVERY = 8

@@ -3,21 +3,21 @@
  * messages.
  */
 
-import type { Position } from '../../src/core/position/position.js'
-import { allWrites, type Guarantee, isTokenless } from '../../src/core/token/history.js'
-import { isMark, listItems, TOKEN_HEADER } from '../../src/http/protocol/carrier.js'
-import type { HeaderReader } from '../../src/http/protocol/headers.js'
-import { act, type Overlooked } from './actions.js'
-import type { AppSession } from './app-session.js'
-import { copiesOf } from './copies.js'
-import type { Device } from './device.js'
-import { forge } from './forged-token.js'
-import { OWN_RULES } from './own-rules.js'
-import type { Noted } from './recorder.js'
-import type { RouterProcess, Running } from './router-process.js'
-import type { ActionPlan, RequestStep } from './schedule.js'
-import type { SimWorld } from './sim-world.js'
-import { ResponseHeaders } from './token-carrier.js'
+import type { Position } from '../../src/core/position/position.ts'
+import { allWrites, type Guarantee, isTokenless } from '../../src/core/token/history.ts'
+import { isMark, listItems, TOKEN_HEADER } from '../../src/http/protocol/carrier.ts'
+import type { HeaderReader } from '../../src/http/protocol/headers.ts'
+import { act, type Overlooked } from './actions.ts'
+import type { AppSession } from './app-session.ts'
+import { copiesOf } from './copies.ts'
+import type { Device } from './device.ts'
+import { forge } from './forged-token.ts'
+import { OWN_RULES } from './own-rules.ts'
+import type { Noted } from './recorder.ts'
+import type { RouterProcess, Running } from './router-process.ts'
+import type { ActionPlan, RequestStep } from './schedule.ts'
+import type { SimWorld } from './sim-world.ts'
+import { ResponseHeaders } from './token-carrier.ts'
 
 /** A repeated response arrives again after this time. */
 const AGAIN_MS = 70

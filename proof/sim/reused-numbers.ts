@@ -8,20 +8,20 @@
  *
  * What a router has seen is taken from the answers that it got, never from its conclusions.
  */
-import type { Cluster } from '../../src/core/cluster/cluster.js'
-import { timelineIn } from '../../src/core/position/executed.js'
-import type { Executed } from '../../src/core/position/timeline.js'
-import type { Clock } from '../../src/core/support/clock.js'
-import type { SimulatedCluster } from '../simulated/cluster.js'
-import { NumberedServer } from '../simulated/numbered-server.js'
-import { incarnationOf } from '../simulated/position-answers.js'
-import type { CommitNumber } from '../simulated/protocol.js'
-import type { Version } from '../simulated/wal.js'
-import type { Grant } from './excuses.js'
-import type { RouterProcess } from './router-process.js'
-import type { World } from './schedule.js'
-import type { Tally } from './seed-report.js'
-import type { SilentLosses } from './silent-losses.js'
+import type { Cluster } from '../../src/core/cluster/cluster.ts'
+import { timelineIn } from '../../src/core/position/executed.ts'
+import type { Executed } from '../../src/core/position/timeline.ts'
+import type { Clock } from '../../src/core/support/clock.ts'
+import type { SimulatedCluster } from '../simulated/cluster.ts'
+import { NumberedServer } from '../simulated/numbered-server.ts'
+import { incarnationOf } from '../simulated/position-answers.ts'
+import type { CommitNumber } from '../simulated/protocol.ts'
+import type { Version } from '../simulated/wal.ts'
+import type { Grant } from './excuses.ts'
+import type { RouterProcess } from './router-process.ts'
+import type { World } from './schedule.ts'
+import type { Tally } from './seed-report.ts'
+import type { SilentLosses } from './silent-losses.ts'
 
 interface Surroundings {
   readonly plan: World

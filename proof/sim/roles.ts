@@ -1,8 +1,8 @@
 /** Restores the roles of the simulated servers: one primary, and standbys that follow it. An operator would do the same. */
-import type { SimulatedCluster } from '../simulated/cluster.js'
-import type { Server } from '../simulated/server.js'
-import { isNumbered } from './reused-numbers.js'
-import type { SimWorld } from './sim-world.js'
+import type { SimulatedCluster } from '../simulated/cluster.ts'
+import type { Server } from '../simulated/server.ts'
+import { isNumbered } from './reused-numbers.ts'
+import type { SimWorld } from './sim-world.ts'
 
 /**
  * Repairs old primaries, standbys that follow them, and standbys that cannot follow the primary. The server with the latest

@@ -2,9 +2,9 @@
 import { once } from 'node:events'
 import { setFlagsFromString } from 'node:v8'
 import { Worker } from 'node:worker_threads'
-import type { Focus } from './focus.js'
-import { type Coverage, type SeedReport, Tally } from './seed-report.js'
-import { SLOT, type WorkerInput, type WorkerMessage } from './worker-protocol.js'
+import type { Focus } from './focus.ts'
+import { type Coverage, type SeedReport, Tally } from './seed-report.ts'
+import { SLOT, type WorkerInput, type WorkerMessage } from './worker-protocol.ts'
 
 export interface RunOptions {
   readonly from: number

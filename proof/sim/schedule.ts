@@ -3,9 +3,9 @@
  * can run alone. A schedule is plain data, so that it can be shrunk, compared and printed.
  */
 
-import type { PresetName } from '../../src/core/routing/presets.js'
-import type { Guarantee } from '../../src/core/token/history.js'
-import type { NumberingOptions } from '../simulated/numbered-server.js'
+import type { PresetName } from '../../src/core/routing/presets.ts'
+import type { Guarantee } from '../../src/core/token/history.ts'
+import type { NumberingOptions } from '../simulated/numbered-server.ts'
 
 export interface Schedule {
   readonly seed: number

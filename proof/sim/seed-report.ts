@@ -1,4 +1,4 @@
-import type { Assumption } from './fault-model.js'
+import type { Assumption } from './fault-model.ts'
 
 /** A violation in the result of one seed. */
 export interface Violation {

@@ -1,18 +1,18 @@
 /** The worlds that belong to a seed: one cluster, one with commit wait, one with shared writes, and several regions that take writes. */
 
-import { drawCopies } from './copies.js'
-import { drawCommitWait } from './draw-commit-wait.js'
-import { drawOverload } from './draw-overload.js'
-import { drawSchedule } from './draw-schedule.js'
-import { drawSharedWrites } from './draw-shared-writes.js'
-import { drawStoreCuts } from './draw-store-cuts.js'
-import { type Focus, isInFocus } from './focus.js'
-import { type Played, playSchedule } from './play-schedule.js'
-import { drawQuorumOutage } from './quorum-outage.js'
-import { drawRegions } from './regions/draw-regions.js'
-import { playRegions } from './regions/play-regions.js'
-import { drawRequestPages } from './request-pages.js'
-import type { Schedule } from './schedule.js'
+import { drawCopies } from './copies.ts'
+import { drawCommitWait } from './draw-commit-wait.ts'
+import { drawOverload } from './draw-overload.ts'
+import { drawSchedule } from './draw-schedule.ts'
+import { drawSharedWrites } from './draw-shared-writes.ts'
+import { drawStoreCuts } from './draw-store-cuts.ts'
+import { type Focus, isInFocus } from './focus.ts'
+import { type Played, playSchedule } from './play-schedule.ts'
+import { drawQuorumOutage } from './quorum-outage.ts'
+import { drawRegions } from './regions/draw-regions.ts'
+import { playRegions } from './regions/play-regions.ts'
+import { drawRequestPages } from './request-pages.ts'
+import type { Schedule } from './schedule.ts'
 
 /** A world that is drawn and not played yet. */
 export interface SeedWorld {

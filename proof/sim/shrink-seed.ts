@@ -1,7 +1,7 @@
-import { formatIndices } from './index-list.js'
-import type { Played } from './play-schedule.js'
-import type { SeedWorld } from './seed-worlds.js'
-import { shrink } from './shrink.js'
+import { formatIndices } from './index-list.ts'
+import type { Played } from './play-schedule.ts'
+import type { SeedWorld } from './seed-worlds.ts'
+import { shrink } from './shrink.ts'
 
 export interface Shrunk {
   /** The run with only the steps that the violation needs. */

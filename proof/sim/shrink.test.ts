@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { formatIndices, parseIndices } from './index-list.js'
-import { shrink } from './shrink.js'
+import { formatIndices, parseIndices } from './index-list.ts'
+import { shrink } from './shrink.ts'
 
 const never = { stop: () => false }
 const hundred = Array.from({ length: 100 }, (_, i) => i)

@@ -3,8 +3,8 @@
  * long again.
  */
 import { expect, test } from 'vitest'
-import { playSchedule } from './play-schedule.js'
-import type { Schedule, Step } from './schedule.js'
+import { playSchedule } from './play-schedule.ts'
+import type { Schedule, Step } from './schedule.ts'
 
 /** No client writes after the crash. */
 test('in the end, a replica also serves a session with the position of a lost commit', async () => {

@@ -1,5 +1,5 @@
-import type { Server } from '../simulated/server.js'
-import type { Version } from '../simulated/wal.js'
+import type { Server } from '../simulated/server.ts'
+import type { Version } from '../simulated/wal.ts'
 
 /**
  * Lost asynchronous commits that Tidemark cannot detect. The server acknowledged the commit before it was on disk, crashed, and

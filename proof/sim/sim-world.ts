@@ -1,20 +1,20 @@
 /** The world in which a schedule runs: the simulation, the servers, routers and devices, and all records. */
 
-import { Position } from '../../src/core/position/position.js'
-import { lineageOf } from '../../src/core/position/timeline.js'
-import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import { TOKEN_HEADER } from '../../src/http/protocol/carrier.js'
-import type { GaugeRecord, WrittenValue } from '../../src/testing/history/record.js'
-import { SimulatedCluster } from '../simulated/cluster.js'
-import { incarnationOf } from '../simulated/position-answers.js'
-import type { Server } from '../simulated/server.js'
-import { Simulation } from '../simulated/simulation.js'
-import type { ServerLook } from './actions.js'
-import { Device } from './device.js'
-import { grantOf } from './excuses.js'
-import { FailoverManager } from './failover-manager.js'
-import type { Assumption } from './fault-model.js'
-import { FillWatch } from './fill-watch.js'
+import { Position } from '../../src/core/position/position.ts'
+import { lineageOf } from '../../src/core/position/timeline.ts'
+import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import { TOKEN_HEADER } from '../../src/http/protocol/carrier.ts'
+import type { GaugeRecord, WrittenValue } from '../../src/testing/history/record.ts'
+import { SimulatedCluster } from '../simulated/cluster.ts'
+import { incarnationOf } from '../simulated/position-answers.ts'
+import type { Server } from '../simulated/server.ts'
+import { Simulation } from '../simulated/simulation.ts'
+import type { ServerLook } from './actions.ts'
+import { Device } from './device.ts'
+import { grantOf } from './excuses.ts'
+import { FailoverManager } from './failover-manager.ts'
+import type { Assumption } from './fault-model.ts'
+import { FillWatch } from './fill-watch.ts'
 import {
   Flakiness,
   ForgetfulCacheStore,
@@ -23,19 +23,19 @@ import {
   remoteTokenStore,
   SLOW_GET_MS,
   type Trouble,
-} from './flaky-stores.js'
-import type { IssuedToken } from './forged-token.js'
-import { type Mix, mixesIn } from './mixes.js'
-import { OWN_RULES, Violations } from './own-rules.js'
-import { Recorder } from './recorder.js'
-import { isNumbered, timelineOf as numberedTimelineOf, ReusedNumbers } from './reused-numbers.js'
-import { MAX_WAITING, type Newest, READERS, RouterProcess } from './router-process.js'
-import type { Death, DevicePlan, Schedule, World } from './schedule.js'
-import { Tally } from './seed-report.js'
-import { SharedWriteLog } from './shared-write-log.js'
-import { SilentLosses } from './silent-losses.js'
-import type { ResponseHeaders } from './token-carrier.js'
-import type { Term } from './truth.js'
+} from './flaky-stores.ts'
+import type { IssuedToken } from './forged-token.ts'
+import { type Mix, mixesIn } from './mixes.ts'
+import { OWN_RULES, Violations } from './own-rules.ts'
+import { Recorder } from './recorder.ts'
+import { isNumbered, timelineOf as numberedTimelineOf, ReusedNumbers } from './reused-numbers.ts'
+import { MAX_WAITING, type Newest, READERS, RouterProcess } from './router-process.ts'
+import type { Death, DevicePlan, Schedule, World } from './schedule.ts'
+import { Tally } from './seed-report.ts'
+import { SharedWriteLog } from './shared-write-log.ts'
+import { SilentLosses } from './silent-losses.ts'
+import type { ResponseHeaders } from './token-carrier.ts'
+import type { Term } from './truth.ts'
 
 /** An event that is not an operation, as text. */
 export interface WorldEvent {

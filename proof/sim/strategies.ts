@@ -1,17 +1,17 @@
 /** Creates rungs, ladders and write policies from their plans. */
 
-import { notReady, stale } from '../../src/core/routing/degrade.js'
-import { fastest } from '../../src/core/routing/fastest.js'
-import type { Ladder, Rung } from '../../src/core/routing/ladder.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { quorum } from '../../src/core/routing/quorum.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { sessionCache } from '../../src/core/routing/session-cache.js'
-import { sticky } from '../../src/core/routing/sticky.js'
-import { wait } from '../../src/core/routing/wait.js'
-import { appliedOn, type WritePolicy } from '../../src/core/routing/write-policy.js'
-import type { Random } from './random.js'
-import type { PolicyPlan, RungPlan } from './schedule.js'
+import { notReady, stale } from '../../src/core/routing/degrade.ts'
+import { fastest } from '../../src/core/routing/fastest.ts'
+import type { Ladder, Rung } from '../../src/core/routing/ladder.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { quorum } from '../../src/core/routing/quorum.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { sessionCache } from '../../src/core/routing/session-cache.ts'
+import { sticky } from '../../src/core/routing/sticky.ts'
+import { wait } from '../../src/core/routing/wait.ts'
+import { appliedOn, type WritePolicy } from '../../src/core/routing/write-policy.ts'
+import type { Random } from './random.ts'
+import type { PolicyPlan, RungPlan } from './schedule.ts'
 
 export function ladderOf(plans: readonly RungPlan[]): Ladder {
   return plans.map(rungOf)

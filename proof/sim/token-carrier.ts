@@ -1,8 +1,8 @@
 /** How a device keeps its tokens: in cookies, like a browser, or in the token set of `withConsistency`, which uses headers. */
 
-import { TokenSet } from '../../src/http/client/token-set.js'
-import { REPLACES_SUFFIX, TOKEN_HEADER } from '../../src/http/protocol/carrier.js'
-import type { HeaderReader, HeaderWriter } from '../../src/http/protocol/headers.js'
+import { TokenSet } from '../../src/http/client/token-set.ts'
+import { REPLACES_SUFFIX, TOKEN_HEADER } from '../../src/http/protocol/carrier.ts'
+import type { HeaderReader, HeaderWriter } from '../../src/http/protocol/headers.ts'
 
 /** The headers of one response. The network may deliver them twice, late, or never. */
 export class ResponseHeaders implements HeaderWriter {

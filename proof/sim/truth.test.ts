@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
-import type { VersionRecord } from '../../src/testing/history/record.js'
-import { Truth } from './truth.js'
+import type { VersionRecord } from '../../src/testing/history/record.ts'
+import { Truth } from './truth.ts'
 
 /** A tree of versions. Each version replaces an earlier one, or none. */
 const trees = fc.array(fc.nat(), { minLength: 1, maxLength: 20 }).map(choices =>

@@ -1,7 +1,7 @@
 /** The facts that only the simulated servers know: which value replaced which, which writes survived, and which primary had them. */
 
-import type { FinalRecord, VersionRecord } from '../../src/testing/history/record.js'
-import type { Values } from './recorder.js'
+import type { FinalRecord, VersionRecord } from '../../src/testing/history/record.ts'
+import type { Values } from './recorder.ts'
 
 /** An incarnation of a server that took writes: when it ended, and its last values. */
 export interface Term {

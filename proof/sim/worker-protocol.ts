@@ -1,6 +1,6 @@
 /** The messages between a run and its threads. */
-import type { Focus } from './focus.js'
-import type { Coverage, SeedReport } from './seed-report.js'
+import type { Focus } from './focus.ts'
+import type { Coverage, SeedReport } from './seed-report.ts'
 
 /** Indices in the shared memory of all threads. Each slot is a 32-bit integer. */
 export const SLOT = Object.freeze({

@@ -3,10 +3,10 @@
  * Mutants load a copy of this file from their own patched tree.
  */
 import { parentPort, threadId, workerData } from 'node:worker_threads'
-import { playSeed } from './play-seed.js'
-import { Tally } from './seed-report.js'
-import { worldsToPlay } from './seed-worlds.js'
-import { SLOT, type WorkerInput, type WorkerMessage } from './worker-protocol.js'
+import { playSeed } from './play-seed.ts'
+import { Tally } from './seed-report.ts'
+import { worldsToPlay } from './seed-worlds.ts'
+import { SLOT, type WorkerInput, type WorkerMessage } from './worker-protocol.ts'
 
 const { from, seeds, ops, maxFailures, focus, shared, slot } = workerData as WorkerInput
 const board = new Int32Array(shared)

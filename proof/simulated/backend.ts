@@ -1,12 +1,12 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
 
-import { EXPIRY_MS, type ShownEntry } from '../../src/core/commit-wait/entry.js'
-import type { Backend, Connection } from './connection.js'
-import type { MarkTable } from './mark-table.js'
-import type { InternalQuery, KeptDecision } from './protocol.js'
-import { type AnyAnswer, type Row, ServerError, type Snapshots, type Statement } from './protocol.js'
-import type { RowLocks } from './row-locks.js'
-import type { Origin, Version } from './wal.js'
+import { EXPIRY_MS, type ShownEntry } from '../../src/core/commit-wait/entry.ts'
+import type { Backend, Connection } from './connection.ts'
+import type { MarkTable } from './mark-table.ts'
+import type { InternalQuery, KeptDecision } from './protocol.ts'
+import { type AnyAnswer, type Row, ServerError, type Snapshots, type Statement } from './protocol.ts'
+import type { RowLocks } from './row-locks.ts'
+import type { Origin, Version } from './wal.ts'
 
 /** The changes of an open transaction. Other connections see them after the commit. */
 export class Transaction {

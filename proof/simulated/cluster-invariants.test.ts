@@ -1,8 +1,8 @@
 /** Checks after each of many random faults that the servers' logs still fit together. */
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from './cluster.js'
-import { Simulation } from './simulation.js'
+import { SimulatedCluster } from './cluster.ts'
+import { Simulation } from './simulation.ts'
 
 const CLIENTS = ['one', 'two', 'three']
 const KEYS = ['k', 'l', 'm']

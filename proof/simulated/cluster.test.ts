@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { simulatedWorld, writeTo } from '../../test/engines/simulated-world.js'
-import { SimulatedCluster } from './cluster.js'
+import { simulatedWorld, writeTo } from '../../test/engines/simulated-world.ts'
+import { SimulatedCluster } from './cluster.ts'
 
 const world = (seed?: number) => simulatedWorld(simulation => new SimulatedCluster(simulation), seed)
 

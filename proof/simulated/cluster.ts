@@ -2,15 +2,15 @@
  * A simulated PostgreSQL cluster: the primary writes the log, and the standbys follow it. Its methods cause the
  * faults that a real cluster can have, for example a failover.
  */
-import { object } from '../../src/core/support/kinds.js'
-import { checkOptions, withDefaults } from '../../src/core/support/options.js'
-import { NumberedServer, type NumberingOptions } from './numbered-server.js'
-import type { Geometry } from './protocol.js'
-import { Server } from './server.js'
-import { SERVER_CLUSTER_DEFAULTS, SERVER_CLUSTER_OPTIONS, ServerCluster, type ServerClusterOptions } from './server-cluster.js'
-import type { SimulatedServerSpec } from './server-process.js'
-import type { Simulation } from './simulation.js'
-import { Wal } from './wal.js'
+import { object } from '../../src/core/support/kinds.ts'
+import { checkOptions, withDefaults } from '../../src/core/support/options.ts'
+import { NumberedServer, type NumberingOptions } from './numbered-server.ts'
+import type { Geometry } from './protocol.ts'
+import { Server } from './server.ts'
+import { SERVER_CLUSTER_DEFAULTS, SERVER_CLUSTER_OPTIONS, ServerCluster, type ServerClusterOptions } from './server-cluster.ts'
+import type { SimulatedServerSpec } from './server-process.ts'
+import type { Simulation } from './simulation.ts'
+import { Wal } from './wal.ts'
 
 /** The options of a simulated cluster. The first server in the list is the primary. */
 export interface SimulatedClusterOptions extends ServerClusterOptions {

@@ -6,16 +6,16 @@
  * log history has changed, or the address leads to several servers.
  */
 
-import type { Cluster } from '../../src/core/cluster/cluster.js'
-import type { Lease } from '../../src/core/execution/engine.js'
-import { PoolTurns, type Withdraw } from '../../src/core/fairness/pool-turns.js'
-import type { Node } from '../../src/core/node/node.js'
-import { writesOf } from '../../src/core/position/executed.js'
-import type { Observation, Role } from '../../src/core/position/timeline.js'
-import type { Clock, Timer } from '../../src/core/support/clock.js'
-import type { Connection } from './connection.js'
-import { identityOf, observationOf, type ServerIdentity } from './position-answers.js'
-import { ConnectionLostError, PoolTimeoutError } from './protocol.js'
+import type { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { Lease } from '../../src/core/execution/engine.ts'
+import { PoolTurns, type Withdraw } from '../../src/core/fairness/pool-turns.ts'
+import type { Node } from '../../src/core/node/node.ts'
+import { writesOf } from '../../src/core/position/executed.ts'
+import type { Observation, Role } from '../../src/core/position/timeline.ts'
+import type { Clock, Timer } from '../../src/core/support/clock.ts'
+import type { Connection } from './connection.ts'
+import { identityOf, observationOf, type ServerIdentity } from './position-answers.ts'
+import { ConnectionLostError, PoolTimeoutError } from './protocol.ts'
 
 /** A connection of the pool, with the identity and role of its server. */
 export class SimulatedLease implements Lease {

@@ -1,6 +1,6 @@
 /** Connections in the simulated network, with their two ends. */
-import type { Channel, Network } from './network.js'
-import { type Answers, ConnectionLostError, type Statement } from './protocol.js'
+import type { Channel, Network } from './network.ts'
+import { type Answers, ConnectionLostError, type Statement } from './protocol.ts'
 
 /** The server's end of a connection. */
 export interface Backend {

@@ -1,10 +1,10 @@
 /** A simulated process's statements on the mark of `core/store/store-mark.ts`. */
-import type { Database } from '../../src/core/database/database.js'
-import { NoPrimaryError } from '../../src/core/execution/errors.js'
-import type { MarkRow } from '../../src/core/store/store-mark.js'
-import type { SimulatedLease } from './connection-pool.js'
-import type { MarkAction } from './mark-table.js'
-import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'
+import type { Database } from '../../src/core/database/database.ts'
+import { NoPrimaryError } from '../../src/core/execution/errors.ts'
+import type { MarkRow } from '../../src/core/store/store-mark.ts'
+import type { SimulatedLease } from './connection-pool.ts'
+import type { MarkAction } from './mark-table.ts'
+import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.ts'
 
 const TIMEOUT_MS = 2_000
 

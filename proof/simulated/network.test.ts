@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { Network } from './network.js'
-import { Simulation } from './simulation.js'
+import { Network } from './network.ts'
+import { Simulation } from './simulation.ts'
 
 function between(seed: number) {
   const simulation = new Simulation(seed)

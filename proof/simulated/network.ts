@@ -4,8 +4,8 @@
  * direction of one connection. Its messages arrive in order or not at all, as with TCP. Different channels may
  * overtake each other.
  */
-import type { Random } from './random.js'
-import type { Simulation } from './simulation.js'
+import type { Random } from './random.ts'
+import type { Simulation } from './simulation.ts'
 
 export interface LinkDelay {
   /** The shortest time from one end to the other, in ms. */

@@ -1,6 +1,6 @@
 /** A set of numbered commits, like MySQL's `gtid_executed`. */
-import type { Vector } from '../../src/core/position/timeline.js'
-import type { CommitNumber } from './protocol.js'
+import type { Vector } from '../../src/core/position/timeline.ts'
+import type { CommitNumber } from './protocol.ts'
 
 export class NumberSet {
   /** For each origin: all numbers up to this one are in the set. A change replaces the map, so answers may share it. */

@@ -2,12 +2,12 @@
  * A simulated server that numbers its commits, as MySQL does with GTIDs. It tells clients no timeline and no record of
  * promotions. It replicates by numbers: it takes every commit whose number it lacks, and keeps all that it has.
  */
-import type { Executed } from '../../src/core/position/timeline.js'
-import type { Transaction } from './backend.js'
-import { NumberSet } from './number-set.js'
-import type { AnyAnswer, CommitNumber, InternalQuery } from './protocol.js'
-import { Server } from './server.js'
-import type { Version, WalRecord } from './wal.js'
+import type { Executed } from '../../src/core/position/timeline.ts'
+import type { Transaction } from './backend.ts'
+import { NumberSet } from './number-set.ts'
+import type { AnyAnswer, CommitNumber, InternalQuery } from './protocol.ts'
+import { Server } from './server.ts'
+import type { Version, WalRecord } from './wal.ts'
 
 /** How servers number their commits. */
 export interface NumberingOptions {

@@ -1,11 +1,11 @@
 /** Converts the answers of simulated servers into `Position` and the other types that `src/core` uses. */
 
-import type { Cluster } from '../../src/core/cluster/cluster.js'
-import type { OlderTimeline } from '../../src/core/execution/engine.js'
-import { timelineIn } from '../../src/core/position/executed.js'
-import { Position } from '../../src/core/position/position.js'
-import { lineageOf, type Observation } from '../../src/core/position/timeline.js'
-import type { CheckRow, Geometry, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.js'
+import type { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { OlderTimeline } from '../../src/core/execution/engine.ts'
+import { timelineIn } from '../../src/core/position/executed.ts'
+import { Position } from '../../src/core/position/position.ts'
+import { lineageOf, type Observation } from '../../src/core/position/timeline.ts'
+import type { CheckRow, Geometry, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.ts'
 
 /** What a server says about itself on a new connection. The client keeps this answer as long as the connection is open. */
 export interface ServerIdentity {

@@ -1,6 +1,6 @@
 /** The clocks of a simulated process. They may run too fast or too slowly, and its wall clock may be wrong or jump. */
-import type { Clock, Timer } from '../../src/core/support/clock.js'
-import type { Random } from './random.js'
+import type { Clock, Timer } from '../../src/core/support/clock.ts'
+import type { Random } from './random.ts'
 
 export interface ProcessClockOptions {
   /** How far the host's wall clock is ahead of the true time, in ms. Default 0. */

@@ -2,14 +2,14 @@
  * A table in which each simulated region writes the positions of its log. When such a row arrives in another region,
  * all earlier writes of its region have arrived there, too. `core/regions/region-rows.ts` has the details.
  */
-import type { Database } from '../../src/core/database/database.js'
-import { NoPrimaryError } from '../../src/core/execution/errors.js'
-import { arrivedOf, type RegionRows } from '../../src/core/regions/region-rows.js'
-import type { Session } from '../../src/core/session/session.js'
-import type { SimulatedLease } from './connection-pool.js'
-import type { Row } from './protocol.js'
-import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'
-import { sendScan } from './statements.js'
+import type { Database } from '../../src/core/database/database.ts'
+import { NoPrimaryError } from '../../src/core/execution/errors.ts'
+import { arrivedOf, type RegionRows } from '../../src/core/regions/region-rows.ts'
+import type { Session } from '../../src/core/session/session.ts'
+import type { SimulatedLease } from './connection-pool.ts'
+import type { Row } from './protocol.ts'
+import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.ts'
+import { sendScan } from './statements.ts'
 
 /** The table's name. Each row is a key with three parts: this name, the name of a history of the log, and a position in it. */
 const TABLE = 'tidemark_regions'

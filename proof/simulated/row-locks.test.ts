@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { RowLocks } from './row-locks.js'
+import { RowLocks } from './row-locks.ts'
 
 test('a time-out that a freeze has held back does nothing once the lock is granted', () => {
   const due: (() => void)[] = []

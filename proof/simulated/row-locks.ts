@@ -1,5 +1,5 @@
 /** Row locks on a simulated server. */
-import type { Timer } from '../../src/core/support/clock.js'
+import type { Timer } from '../../src/core/support/clock.ts'
 
 interface Lock {
   owner: object

@@ -2,15 +2,15 @@
  * Simulated servers, the network between them and their clients, and faults. `cluster.ts` adds replication. A fault
  * happens only when a test calls the method for it. Everything that follows from the fault depends only on the seed.
  */
-import { FLAG, NAME, object } from '../../src/core/support/kinds.js'
-import { checkOptions, type Kinds } from '../../src/core/support/options.js'
-import { Connection } from './connection.js'
-import { type LinkDelay, Network, type NetworkOptions } from './network.js'
-import type { Random } from './random.js'
-import type { Server, ServerContext } from './server.js'
-import { SERVER_TIMES, type ServerTimes, type SimulatedServerSpec } from './server-process.js'
-import type { Simulation } from './simulation.js'
-import type { Version } from './wal.js'
+import { FLAG, NAME, object } from '../../src/core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../../src/core/support/options.ts'
+import { Connection } from './connection.ts'
+import { type LinkDelay, Network, type NetworkOptions } from './network.ts'
+import type { Random } from './random.ts'
+import type { Server, ServerContext } from './server.ts'
+import { SERVER_TIMES, type ServerTimes, type SimulatedServerSpec } from './server-process.ts'
+import type { Simulation } from './simulation.ts'
+import type { Version } from './wal.ts'
 
 export interface ServerClusterOptions {
   /** Default: `a`, `b` and `c`. */

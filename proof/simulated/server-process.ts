@@ -3,15 +3,15 @@
  * replication.
  */
 
-import type { Timer } from '../../src/core/support/clock.js'
-import { ServerBackend, type Transaction } from './backend.js'
-import type { Connection, Host } from './connection.js'
-import { MarkTable } from './mark-table.js'
-import type { AnyAnswer, InternalQuery, KeptDecision, Snapshots } from './protocol.js'
-import type { Random } from './random.js'
-import { RowLocks } from './row-locks.js'
-import type { Simulation } from './simulation.js'
-import type { Version } from './wal.js'
+import type { Timer } from '../../src/core/support/clock.ts'
+import { ServerBackend, type Transaction } from './backend.ts'
+import type { Connection, Host } from './connection.ts'
+import { MarkTable } from './mark-table.ts'
+import type { AnyAnswer, InternalQuery, KeptDecision, Snapshots } from './protocol.ts'
+import type { Random } from './random.ts'
+import { RowLocks } from './row-locks.ts'
+import type { Simulation } from './simulation.ts'
+import type { Version } from './wal.ts'
 
 /** `down`: the host refuses connections. `dead`: the host has no power or no network, and does not answer at all. */
 export type ServerState = 'running' | 'down' | 'dead'

@@ -3,16 +3,16 @@
  * `streaming.ts` has the replication, `backend.ts` the statements.
  */
 
-import type { Timer } from '../../src/core/support/clock.js'
-import type { Transaction } from './backend.js'
-import type { Network } from './network.js'
-import type { AnyAnswer, CheckRow, InternalQuery, KeptDecision, PositionRow, Snapshots } from './protocol.js'
-import type { ServerTimes } from './server-process.js'
-import { ServerProcess, type SimulatedServerSpec } from './server-process.js'
-import type { Simulation } from './simulation.js'
-import { Receiver, Senders } from './streaming.js'
-import { logFrom, transactionAt } from './table-log.js'
-import type { Version, Wal, WalRecord } from './wal.js'
+import type { Timer } from '../../src/core/support/clock.ts'
+import type { Transaction } from './backend.ts'
+import type { Network } from './network.ts'
+import type { AnyAnswer, CheckRow, InternalQuery, KeptDecision, PositionRow, Snapshots } from './protocol.ts'
+import type { ServerTimes } from './server-process.ts'
+import { ServerProcess, type SimulatedServerSpec } from './server-process.ts'
+import type { Simulation } from './simulation.ts'
+import { Receiver, Senders } from './streaming.ts'
+import { logFrom, transactionAt } from './table-log.ts'
+import type { Version, Wal, WalRecord } from './wal.ts'
 
 export class Server extends ServerProcess {
   readonly system: string

@@ -1,22 +1,22 @@
 /** Tidemark on simulated servers. A simulated process calls `simulatedDatabase()`, as a real one calls `tidemark()`. */
 
-import { type Audience, SHARES_IN_REGIONS } from '../../src/core/database/audience.js'
-import { Database } from '../../src/core/database/database.js'
-import { DATABASE_OPTIONS, type DatabaseConfig } from '../../src/core/database/database-config.js'
-import type { NodeStatus } from '../../src/core/database/node-status.js'
-import { otherRegion, remoteRegionConfig } from '../../src/core/database/other-region.js'
-import type { SessionOptions, Tokens } from '../../src/core/session/session.js'
-import type { TokenStore } from '../../src/core/store/token-store.js'
-import type { Clock } from '../../src/core/support/clock.js'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { having, object } from '../../src/core/support/kinds.js'
-import { checkOptions, type Kind, type Kinds } from '../../src/core/support/options.js'
-import type { SimulatedCluster } from './cluster.js'
-import type { SimulatedLease } from './connection-pool.js'
-import { markRow } from './mark-row.js'
-import { regionTable } from './region-table.js'
-import { SIMULATED_ENGINE_OPTIONS, type SimulatedEngineOptions, simulatedEngine } from './simulated-engine.js'
-import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'
+import { type Audience, SHARES_IN_REGIONS } from '../../src/core/database/audience.ts'
+import { Database } from '../../src/core/database/database.ts'
+import { DATABASE_OPTIONS, type DatabaseConfig } from '../../src/core/database/database-config.ts'
+import type { NodeStatus } from '../../src/core/database/node-status.ts'
+import { otherRegion, remoteRegionConfig } from '../../src/core/database/other-region.ts'
+import type { SessionOptions, Tokens } from '../../src/core/session/session.ts'
+import type { TokenStore } from '../../src/core/store/token-store.ts'
+import type { Clock } from '../../src/core/support/clock.ts'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { having, object } from '../../src/core/support/kinds.ts'
+import { checkOptions, type Kind, type Kinds } from '../../src/core/support/options.ts'
+import type { SimulatedCluster } from './cluster.ts'
+import type { SimulatedLease } from './connection-pool.ts'
+import { markRow } from './mark-row.ts'
+import { regionTable } from './region-table.ts'
+import { SIMULATED_ENGINE_OPTIONS, type SimulatedEngineOptions, simulatedEngine } from './simulated-engine.ts'
+import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.ts'
 import {
   type ReadOptions,
   readKeys,
@@ -24,8 +24,8 @@ import {
   type SimulatedSessionContext,
   type WriteOptions,
   writeValues,
-} from './simulated-session.js'
-import type { Row, WriteValues } from './statements.js'
+} from './simulated-session.ts'
+import type { Row, WriteValues } from './statements.ts'
 
 export interface SimulatedDatabaseConfig extends DatabaseConfig, SimulatedEngineOptions {
   /** The clock of the simulated process. */

@@ -1,14 +1,14 @@
 /** Connects Tidemark's engine-independent part, `src/core`, to simulated servers. */
-import type { Authority } from '../../src/core/cluster/authority.js'
-import type { RerouteReason } from '../../src/core/events/events.js'
-import type { Engine } from '../../src/core/execution/engine.js'
-import { LogUnavailable } from '../../src/core/execution/log-part.js'
-import type { Clock } from '../../src/core/support/clock.js'
-import { CLOCK, FLAG, having, MAX_TIMER_MS, NAME, number } from '../../src/core/support/kinds.js'
-import { type Kinds, withDefaults } from '../../src/core/support/options.js'
-import type { SimulatedCluster } from './cluster.js'
-import { ConnectionLostError, PoolTimeoutError, ServerError } from './protocol.js'
-import { SimulatedNode, type SimulatedNodeSpec } from './simulated-node.js'
+import type { Authority } from '../../src/core/cluster/authority.ts'
+import type { RerouteReason } from '../../src/core/events/events.ts'
+import type { Engine } from '../../src/core/execution/engine.ts'
+import { LogUnavailable } from '../../src/core/execution/log-part.ts'
+import type { Clock } from '../../src/core/support/clock.ts'
+import { CLOCK, FLAG, having, MAX_TIMER_MS, NAME, number } from '../../src/core/support/kinds.ts'
+import { type Kinds, withDefaults } from '../../src/core/support/options.ts'
+import type { SimulatedCluster } from './cluster.ts'
+import { ConnectionLostError, PoolTimeoutError, ServerError } from './protocol.ts'
+import { SimulatedNode, type SimulatedNodeSpec } from './simulated-node.ts'
 
 export interface SimulatedEngineOptions {
   /** The name of this process in the network. */

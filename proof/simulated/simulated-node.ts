@@ -3,19 +3,19 @@
  * Tidemark's monitor asks for the server's position.
  */
 
-import type { Cluster } from '../../src/core/cluster/cluster.js'
-import type { EntriesAnswer } from '../../src/core/commit-wait/entry.js'
-import type { EngineNode, LatestAnswer, LogAnswer, LogRequest, NodeSpec, OlderTimeline } from '../../src/core/execution/engine.js'
-import type { Caller } from '../../src/core/fairness/fair-queue.js'
-import type { Node } from '../../src/core/node/node.js'
-import type { Observation } from '../../src/core/position/timeline.js'
-import type { Mark } from '../../src/core/store/store-mark.js'
-import type { Clock } from '../../src/core/support/clock.js'
-import type { Connection } from './connection.js'
-import { ConnectionPool, type SimulatedLease } from './connection-pool.js'
-import type { MarkAction } from './mark-table.js'
-import { identityOf, observationOf, olderTimelines, type ServerIdentity } from './position-answers.js'
-import type { KeptDecision } from './protocol.js'
+import type { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { EntriesAnswer } from '../../src/core/commit-wait/entry.ts'
+import type { EngineNode, LatestAnswer, LogAnswer, LogRequest, NodeSpec, OlderTimeline } from '../../src/core/execution/engine.ts'
+import type { Caller } from '../../src/core/fairness/fair-queue.ts'
+import type { Node } from '../../src/core/node/node.ts'
+import type { Observation } from '../../src/core/position/timeline.ts'
+import type { Mark } from '../../src/core/store/store-mark.ts'
+import type { Clock } from '../../src/core/support/clock.ts'
+import type { Connection } from './connection.ts'
+import { ConnectionPool, type SimulatedLease } from './connection-pool.ts'
+import type { MarkAction } from './mark-table.ts'
+import { identityOf, observationOf, olderTimelines, type ServerIdentity } from './position-answers.ts'
+import type { KeptDecision } from './protocol.ts'
 
 export interface SimulatedNodeSpec extends NodeSpec {
   /** The address of the node. Default: its id. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Simulation } from './simulation.js'
+import { Simulation } from './simulation.ts'
 
 describe('Simulation', () => {
   test('events happen in the order of their times, then of their scheduling; promises settle in between', async () => {

@@ -8,12 +8,12 @@
  * schedules its events as a batch of immediates. An event then costs 0.1 microseconds. With a turn for each event it
  * would cost ten times as much.
  */
-import type { Timer } from '../../src/core/support/clock.js'
-import { ANYTHING, CALLBACK, number } from '../../src/core/support/kinds.js'
-import { checkOptions } from '../../src/core/support/options.js'
-import { EventQueue, SimulatedEvent } from './event-queue.js'
-import { ProcessClock, type ProcessClockOptions } from './process-clock.js'
-import { Random } from './random.js'
+import type { Timer } from '../../src/core/support/clock.ts'
+import { ANYTHING, CALLBACK, number } from '../../src/core/support/kinds.ts'
+import { checkOptions } from '../../src/core/support/options.ts'
+import { EventQueue, SimulatedEvent } from './event-queue.ts'
+import { ProcessClock, type ProcessClockOptions } from './process-clock.ts'
+import { Random } from './random.ts'
 
 export interface RunOptions {
   /** Stops at this virtual time, in ms since the beginning. Events at that very time still happen. Default: no limit. */

@@ -3,14 +3,14 @@
  * the same connection.
  */
 
-import type { Position } from '../../src/core/position/position.js'
-import type { ReadAnswer, ReadForm } from '../../src/core/read/read-form.js'
-import type { Sent } from '../../src/core/write/sent.js'
-import type { WritePlan } from '../../src/core/write/writes.js'
-import type { SimulatedLease } from './connection-pool.js'
-import { capturedPosition, identityOf, observationOf, upperBoundOf } from './position-answers.js'
-import type { Row } from './protocol.js'
-import type { SimulatedNode } from './simulated-node.js'
+import type { Position } from '../../src/core/position/position.ts'
+import type { ReadAnswer, ReadForm } from '../../src/core/read/read-form.ts'
+import type { Sent } from '../../src/core/write/sent.ts'
+import type { WritePlan } from '../../src/core/write/writes.ts'
+import type { SimulatedLease } from './connection-pool.ts'
+import { capturedPosition, identityOf, observationOf, upperBoundOf } from './position-answers.ts'
+import type { Row } from './protocol.ts'
+import type { SimulatedNode } from './simulated-node.ts'
 
 export type { Row }
 

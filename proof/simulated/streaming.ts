@@ -3,9 +3,9 @@
  * that the standby lacks. The upstream server sends only records that it has on disk. So even after a crash, it has
  * everything that its standbys have.
  */
-import type { Channel, Network } from './network.js'
-import type { ServerProcess, ServerTimes } from './server-process.js'
-import type { Wal, WalRecord } from './wal.js'
+import type { Channel, Network } from './network.ts'
+import type { ServerProcess, ServerTimes } from './server-process.ts'
+import type { Wal, WalRecord } from './wal.ts'
 
 /** What replication needs of the servers at both ends. See `server.ts`. */
 interface Server extends ServerProcess {

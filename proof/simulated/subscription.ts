@@ -6,11 +6,11 @@
  * commits. After a failover in the other region, the new primary's log may end before that position. Then the new
  * primary skips its own new commits until its log has passed the position. It reports no error.
  */
-import { Transaction } from './backend.js'
-import type { SimulatedCluster } from './cluster.js'
-import type { Channel } from './network.js'
-import type { Server } from './server.js'
-import type { WalRecord } from './wal.js'
+import { Transaction } from './backend.ts'
+import type { SimulatedCluster } from './cluster.ts'
+import type { Channel } from './network.ts'
+import type { Server } from './server.ts'
+import type { WalRecord } from './wal.ts'
 
 export interface SubscriptionOptions {
   /** The region whose commits are sent. */

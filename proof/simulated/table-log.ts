@@ -1,6 +1,6 @@
 /** Tells which tables the commits in a simulated log have changed. */
-import type { LogPart, LogRecord } from '../../src/core/execution/log-part.js'
-import type { Wal, WalRecord } from './wal.js'
+import type { LogPart, LogRecord } from '../../src/core/execution/log-part.ts'
+import type { Wal, WalRecord } from './wal.ts'
 
 /** The table of a key: its text before the first `/`. A key without one is a table of its own. */
 export function tableOf(key: string): string {

@@ -1,18 +1,18 @@
 /** Transactions of several statements on one connection. The core's `Transaction` has the order of events. */
 
-import type { Executor } from '../../src/core/database/executor.js'
-import type { Ladder } from '../../src/core/routing/ladder.js'
-import type { WritePolicy } from '../../src/core/routing/write-policy.js'
-import type { Session } from '../../src/core/session/session.js'
-import { FLAG, LADDER, SCOPE, SIGNAL, WRITE_POLICY } from '../../src/core/support/kinds.js'
-import { checkOptions, type Kinds } from '../../src/core/support/options.js'
-import { scopeIds } from '../../src/core/token/scope.js'
-import type { Transaction } from '../../src/core/transaction/transaction.js'
-import type { StatementFacts, StepAnswer, StepOutcome } from '../../src/core/transaction/transaction-steps.js'
-import type { SimulatedLease } from './connection-pool.js'
-import { type Rows, ServerError, type Statement } from './protocol.js'
-import type { SimulatedNode } from './simulated-node.js'
-import { boundOf, capture, type Row, type WriteValues } from './statements.js'
+import type { Executor } from '../../src/core/database/executor.ts'
+import type { Ladder } from '../../src/core/routing/ladder.ts'
+import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
+import type { Session } from '../../src/core/session/session.ts'
+import { FLAG, LADDER, SCOPE, SIGNAL, WRITE_POLICY } from '../../src/core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../../src/core/support/options.ts'
+import { scopeIds } from '../../src/core/token/scope.ts'
+import type { Transaction } from '../../src/core/transaction/transaction.ts'
+import type { StatementFacts, StepAnswer, StepOutcome } from '../../src/core/transaction/transaction-steps.ts'
+import type { SimulatedLease } from './connection-pool.ts'
+import { type Rows, ServerError, type Statement } from './protocol.ts'
+import type { SimulatedNode } from './simulated-node.ts'
+import { boundOf, capture, type Row, type WriteValues } from './statements.ts'
 
 export interface TransactionOptions {
   /** Names for the data that the transaction touches, chosen by the application. Default: it may touch everything. */

@@ -1,9 +1,9 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { endOfLastRecord } from './position-answers.js'
-import type { Geometry } from './protocol.js'
-import { Random } from './random.js'
-import { Wal } from './wal.js'
+import { endOfLastRecord } from './position-answers.ts'
+import type { Geometry } from './protocol.ts'
+import { Random } from './random.ts'
+import { Wal } from './wal.ts'
 
 const GEOMETRY: Geometry = { blockSize: 1024, segmentSize: 4096, origin: 1n << 62n }
 

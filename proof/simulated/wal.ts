@@ -5,8 +5,8 @@
  * Positions here are plain numbers that count from the beginning of the log. {@link Geometry.origin} turns them into
  * 64-bit positions.
  */
-import type { Geometry, KeptDecision } from './protocol.js'
-import type { Random } from './random.js'
+import type { Geometry, KeptDecision } from './protocol.ts'
+import type { Random } from './random.ts'
 
 /** One value of a key. All values of a key are different, so `prev` connects them into a tree. */
 export interface Version {

@@ -1,7 +1,7 @@
 import { type ParseArgsConfig, parseArgs } from 'node:util'
-import { nearest } from '../core/support/options.js'
-import { UsageError } from './errors.js'
-import type { Terminal } from './terminal.js'
+import { nearest } from '../core/support/options.ts'
+import { UsageError } from './errors.ts'
+import type { Terminal } from './terminal.ts'
 
 /** Exit codes. `INCONCLUSIVE`: `demo --once` or `verify` proves nothing. `UNUSABLE`: `check` cannot use an input file. */
 export const EXIT = Object.freeze({ OK: 0, FAILED: 1, USAGE: 2, INCONCLUSIVE: 2, UNUSABLE: 2 })

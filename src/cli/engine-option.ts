@@ -1,7 +1,7 @@
-import { engineNamed } from '../verify/engines/index.js'
-import { ENGINE_NAMES, type ToolEngine } from '../verify/engines/tool-engine.js'
-import { oneOf } from './command.js'
-import { UsageError } from './errors.js'
+import { engineNamed } from '../verify/engines/index.ts'
+import { ENGINE_NAMES, type ToolEngine } from '../verify/engines/tool-engine.ts'
+import { oneOf } from './command.ts'
+import { UsageError } from './errors.ts'
 
 /** The engine that `--engine` names. Default: PostgreSQL. Throws {@link UsageError}. */
 export function engineOption(value: string | undefined): ToolEngine {

@@ -1,6 +1,6 @@
-import { ConfigurationError, TidemarkError } from '../core/support/errors.js'
+import { ConfigurationError, TidemarkError } from '../core/support/errors.ts'
 
-export { describeError } from '../core/support/describe-error.js'
+export { describeError } from '../core/support/describe-error.ts'
 
 /** The command line is wrong. The process ends with exit code 2. */
 export class UsageError extends TidemarkError {

@@ -1,4 +1,4 @@
-export { duration } from '../core/support/duration.js'
+export { duration } from '../core/support/duration.ts'
 
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB']
 

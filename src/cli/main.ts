@@ -2,11 +2,11 @@
 import { existsSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { constants } from 'node:os'
-import { builtInPeers } from '../core/support/require-peer.js'
-import { ownDriver } from '../proxy/own-driver.js'
-import { EXIT } from './command.js'
-import { runCommandLine } from './command-line.js'
-import { Terminal } from './terminal.js'
+import { builtInPeers } from '../core/support/require-peer.ts'
+import { ownDriver } from '../proxy/own-driver.ts'
+import { EXIT } from './command.ts'
+import { runCommandLine } from './command-line.ts'
+import { Terminal } from './terminal.ts'
 
 /**
  * Returns an `AbortSignal` that aborts at the first Ctrl-C. The command then stops and cleans up. A second Ctrl-C

@@ -1,4 +1,4 @@
-import type { Paint, Style } from './terminal.js'
+import type { Paint, Style } from './terminal.ts'
 
 export type Cell = string | { readonly text: string; readonly style: Style }
 

@@ -1,5 +1,5 @@
 /** Serves the files of the dashboard's page. The page loads nothing from other servers, so it works without internet access. */
-import { pageFile } from './page-file.js'
+import { pageFile } from './page-file.ts'
 
 const TYPES: Readonly<Record<string, string>> = Object.freeze({
   'index.html': 'text/html; charset=utf-8',

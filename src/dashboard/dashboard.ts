@@ -6,16 +6,16 @@
  * read. The page has a strict content security policy and no inline script, and it inserts all data as text.
  */
 
-import type { Observed } from '../core/database/observed.js'
-import type { Explanation } from '../core/routing/explain.js'
-import { checkDatabase } from '../core/support/check-database.js'
-import { type Clock, systemClock } from '../core/support/clock.js'
-import { CLOCK, number } from '../core/support/kinds.js'
-import { checkOptions } from '../core/support/options.js'
-import { asset } from './assets.js'
-import { eventStream } from './event-stream.js'
-import { Live } from './live.js'
-import { BUDGET, type ShownBudget } from './shown-budget.js'
+import type { Observed } from '../core/database/observed.ts'
+import type { Explanation } from '../core/routing/explain.ts'
+import { checkDatabase } from '../core/support/check-database.ts'
+import { type Clock, systemClock } from '../core/support/clock.ts'
+import { CLOCK, number } from '../core/support/kinds.ts'
+import { checkOptions } from '../core/support/options.ts'
+import { asset } from './assets.ts'
+import { eventStream } from './event-stream.ts'
+import { Live } from './live.ts'
+import { BUDGET, type ShownBudget } from './shown-budget.ts'
 
 /** What the dashboard needs of a database. */
 export interface ShownDatabase extends Observed {

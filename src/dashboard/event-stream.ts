@@ -1,5 +1,5 @@
 /** Sends the dashboard's data to an open page. */
-import type { Live, State } from './live.js'
+import type { Live, State } from './live.ts'
 
 /** The server disconnects a slow page when this many bytes wait for it. The browser then connects again. */
 const MAX_BUFFERED_BYTES = 1_048_576

@@ -1,17 +1,17 @@
 /** Collects the dashboard's data once a second, for all open pages together. The amount of stored data is limited. */
 
-import type { LowOffloadNotice } from '../core/database/low-offload.js'
-import type { Observed, ObservedNode } from '../core/database/observed.js'
-import type { DryRunResult } from '../core/dry-run/dry-run-result.js'
-import { type Events, listen } from '../core/events/events.js'
-import { describeLoss } from '../core/events/failover-loss.js'
-import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.js'
-import { PRIMARY_REASONS } from '../core/events/primary-reason.js'
-import { reasonsByTime } from '../core/events/read-time.js'
-import type { Counts, Stats } from '../core/events/stats.js'
-import { readablePosition } from '../core/position/readable-position.js'
-import type { Clock, Timer } from '../core/support/clock.js'
-import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.js'
+import type { LowOffloadNotice } from '../core/database/low-offload.ts'
+import type { Observed, ObservedNode } from '../core/database/observed.ts'
+import type { DryRunResult } from '../core/dry-run/dry-run-result.ts'
+import { type Events, listen } from '../core/events/events.ts'
+import { describeLoss } from '../core/events/failover-loss.ts'
+import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.ts'
+import { PRIMARY_REASONS } from '../core/events/primary-reason.ts'
+import { reasonsByTime } from '../core/events/read-time.ts'
+import type { Counts, Stats } from '../core/events/stats.ts'
+import { readablePosition } from '../core/position/readable-position.ts'
+import type { Clock, Timer } from '../core/support/clock.ts'
+import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.ts'
 
 /** The charts' values at one moment. `null`: not known. */
 export interface Point {

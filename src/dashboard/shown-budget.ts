@@ -1,5 +1,5 @@
 /** The error budget on the dashboard's page. */
-import type { Kind } from '../core/support/options.js'
+import type { Kind } from '../core/support/options.ts'
 
 /** What the dashboard needs of an error budget. `errorBudget()` of `tidemark/observe` returns one. */
 export interface ShownBudget {

@@ -1,10 +1,10 @@
 /** The entry point `tidemark/express`: middleware for Express. */
 import type { ErrorRequestHandler, Request, RequestHandler } from 'express'
-import type { HttpDatabase, HttpSession, RequestSession } from './exchange.js'
-import { type NodeOptions, nodeExchange, openThenContinue } from './frameworks/node-exchange.js'
-import { requireSession } from './frameworks/request-session.js'
-import { retryLater } from './frameworks/retry-later.js'
-import { saveLoginFirst } from './frameworks/save-login.js'
+import type { HttpDatabase, HttpSession, RequestSession } from './exchange.ts'
+import { type NodeOptions, nodeExchange, openThenContinue } from './frameworks/node-exchange.ts'
+import { requireSession } from './frameworks/request-session.ts'
+import { retryLater } from './frameworks/retry-later.ts'
+import { saveLoginFirst } from './frameworks/save-login.ts'
 
 /**
  * Express middleware that gives each request a session, which is `db.currentSession` in all later handlers. With the

@@ -1,10 +1,10 @@
 /** The entry point `tidemark/fastify`: a plugin for Fastify. */
 import type { FastifyPluginCallback, FastifyReply, FastifyRequest } from 'fastify'
-import { oneOf } from '../core/support/kinds.js'
-import type { HttpDatabase, HttpSession } from './exchange.js'
-import { type NodeOptions, nodeExchange, openThenContinue } from './frameworks/node-exchange.js'
-import { requireSession } from './frameworks/request-session.js'
-import { retryLater } from './frameworks/retry-later.js'
+import { oneOf } from '../core/support/kinds.ts'
+import type { HttpDatabase, HttpSession } from './exchange.ts'
+import { type NodeOptions, nodeExchange, openThenContinue } from './frameworks/node-exchange.ts'
+import { requireSession } from './frameworks/request-session.ts'
+import { retryLater } from './frameworks/retry-later.ts'
 
 export interface FastifyOptions extends NodeOptions<FastifyRequest> {
   /**

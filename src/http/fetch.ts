@@ -2,14 +2,14 @@
  * The entry point `tidemark/fetch`: a `fetch` that carries tokens, for clients without cookies. This file uses
  * no Node module, because browsers load it.
  */
-import { ConfigurationError } from '../core/support/errors.js'
-import { HEADER, having } from '../core/support/kinds.js'
-import { checkOptions, type Kinds } from '../core/support/options.js'
-import { TokenSet, type TokenStorage } from './client/token-set.js'
-import { REPLACES_SUFFIX, TOKEN_HEADER } from './protocol/carrier.js'
-import { checkOrigins } from './protocol/origins.js'
+import { ConfigurationError } from '../core/support/errors.ts'
+import { HEADER, having } from '../core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../core/support/options.ts'
+import { TokenSet, type TokenStorage } from './client/token-set.ts'
+import { REPLACES_SUFFIX, TOKEN_HEADER } from './protocol/carrier.ts'
+import { checkOrigins } from './protocol/origins.ts'
 
-export type { TokenStorage } from './client/token-set.js'
+export type { TokenStorage } from './client/token-set.ts'
 
 export interface ConsistencyOptions {
   /**

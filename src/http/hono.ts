@@ -1,13 +1,13 @@
 /** The entry point `tidemark/hono`: middleware for Hono. */
 import type { Context, MiddlewareHandler } from 'hono'
-import { NotReadyError } from '../core/routing/degrade.js'
-import { CALLBACK } from '../core/support/kinds.js'
-import { type ExchangeOptions, type HttpDatabase, type HttpSession, mountExchange } from './exchange.js'
-import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './frameworks/request-session.js'
-import { retryAfter } from './frameworks/retry-later.js'
-import { mayWrite } from './request/request-facts.js'
-import { visitorAddress } from './request/visitor-address.js'
-import { afterBody, isStreamed } from './response/fetch-response.js'
+import { NotReadyError } from '../core/routing/degrade.ts'
+import { CALLBACK } from '../core/support/kinds.ts'
+import { type ExchangeOptions, type HttpDatabase, type HttpSession, mountExchange } from './exchange.ts'
+import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './frameworks/request-session.ts'
+import { retryAfter } from './frameworks/retry-later.ts'
+import { mayWrite } from './request/request-facts.ts'
+import { visitorAddress } from './request/visitor-address.ts'
+import { afterBody, isStreamed } from './response/fetch-response.ts'
 
 export interface HonoOptions extends ExchangeOptions {
   /** Returns the ID of the request's authenticated user. Put the middleware after authentication. Default: no user. */

@@ -1,7 +1,7 @@
 /** The entry point `tidemark/http`: tokens for frameworks without a middleware of their own, and between services. */
-export { type BaggageOptions, type TokenBaggage, tokenBaggage } from './client/baggage.js'
-export { betweenServices, type ServiceAnswer, type Services, type ServicesOptions } from './client/services.js'
-export type { CookieOptions, SetCookie } from './cookies/cookies.js'
+export { type BaggageOptions, type TokenBaggage, tokenBaggage } from './client/baggage.ts'
+export { betweenServices, type ServiceAnswer, type Services, type ServicesOptions } from './client/services.ts'
+export type { CookieOptions, SetCookie } from './cookies/cookies.ts'
 export {
   type ApplyOptions,
   type Client,
@@ -11,7 +11,7 @@ export {
   type HttpSession,
   tokenExchange,
   type UserId,
-} from './exchange.js'
-export type { UserOf } from './frameworks/request-session.js'
-export { REPLACES_SUFFIX, TOKEN_HEADER } from './protocol/carrier.js'
-export type { HeaderReader, HeaderWriter } from './protocol/headers.js'
+} from './exchange.ts'
+export type { UserOf } from './frameworks/request-session.ts'
+export { REPLACES_SUFFIX, TOKEN_HEADER } from './protocol/carrier.ts'
+export type { HeaderReader, HeaderWriter } from './protocol/headers.ts'

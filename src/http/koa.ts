@@ -1,11 +1,11 @@
 /** The entry point `tidemark/koa`: middleware for Koa. */
 import type { Context, Middleware } from 'koa'
-import { isObject } from '../core/support/describe-value.js'
-import type { HttpDatabase, HttpSession } from './exchange.js'
-import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
-import { noteEnd } from './frameworks/node-headers.js'
-import { requireSession } from './frameworks/request-session.js'
-import { retryLater } from './frameworks/retry-later.js'
+import { isObject } from '../core/support/describe-value.ts'
+import type { HttpDatabase, HttpSession } from './exchange.ts'
+import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.ts'
+import { noteEnd } from './frameworks/node-headers.ts'
+import { requireSession } from './frameworks/request-session.ts'
+import { retryLater } from './frameworks/retry-later.ts'
 
 /**
  * Koa middleware that gives each request a session, which is `db.currentSession` in all later middleware. With the option

@@ -1,13 +1,13 @@
 /** The entry point `tidemark/node`: for request listeners of Node's own HTTP servers. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { Server } from 'node:net'
-import { NotReadyError } from '../core/routing/degrade.js'
-import type { HttpDatabase, HttpSession } from './exchange.js'
-import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
-import { requireSession } from './frameworks/request-session.js'
-import { retryAfter } from './frameworks/retry-later.js'
+import { NotReadyError } from '../core/routing/degrade.ts'
+import type { HttpDatabase, HttpSession } from './exchange.ts'
+import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.ts'
+import { requireSession } from './frameworks/request-session.ts'
+import { retryAfter } from './frameworks/retry-later.ts'
 
-export type { NodeOptions } from './frameworks/node-exchange.js'
+export type { NodeOptions } from './frameworks/node-exchange.ts'
 
 /**
  * Wraps a listener of `node:http`, `node:https` or the compatibility API of `node:http2`. Each request gets a

@@ -5,9 +5,9 @@
  */
 import type { EventEmitter } from 'node:events'
 import type { IncomingMessage } from 'node:http'
-import { describeValue } from '../core/support/describe-value.js'
-import { ConfigurationError } from '../core/support/errors.js'
-import { CALLBACK } from '../core/support/kinds.js'
+import { describeValue } from '../core/support/describe-value.ts'
+import { ConfigurationError } from '../core/support/errors.ts'
+import { CALLBACK } from '../core/support/kinds.ts'
 import {
   type Exchange,
   type ExchangeOptions,
@@ -16,10 +16,10 @@ import {
   mountExchange,
   type RequestSession,
   type UserId,
-} from './exchange.js'
-import { holdSocket } from './frameworks/hold-response.js'
-import { requestHeadersOf } from './frameworks/node-headers.js'
-import { visitorAddress } from './request/visitor-address.js'
+} from './exchange.ts'
+import { holdSocket } from './frameworks/hold-response.ts'
+import { requestHeadersOf } from './frameworks/node-headers.ts'
+import { visitorAddress } from './request/visitor-address.ts'
 
 export interface WebSocketOptions extends ExchangeOptions {
   /**

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { BurnRate } from './burn-rate.js'
+import { BurnRate } from './burn-rate.ts'
 
 const MINUTE = 60_000
 const HOUR = 60 * MINUTE

@@ -8,7 +8,7 @@
  * **Hysteresis.** A rate that hovers at its threshold would fire and resolve at every look. So an alert is resolved only
  * after the short window has stayed under {@link RELEASE} of the threshold for {@link HOLD_MS}.
  */
-import { SlidingCounts } from './sliding-counts.js'
+import { SlidingCounts } from './sliding-counts.ts'
 
 const MINUTE = 60_000
 const HOUR = 60 * MINUTE

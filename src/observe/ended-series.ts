@@ -5,7 +5,7 @@
  *
  * A node's `age` becomes positive, as it does in an idle process. The alert rules ignore the node gauges with the same labels then.
  */
-import type { Measure, Sample, Snapshot } from './measures.js'
+import type { Measure, Sample, Snapshot } from './measures.ts'
 
 /** A series as it was last observed. */
 interface Series {

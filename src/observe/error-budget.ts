@@ -2,15 +2,15 @@
  * A read-after-write service-level objective: how much of its error budget is left, how fast it burns, and who is told.
  */
 
-import type { Observed, ObservedNode } from '../core/database/observed.js'
-import { listen, publish } from '../core/events/events.js'
-import type { RegionLag } from '../core/regions/region-lag.js'
-import { checkDatabase } from '../core/support/check-database.js'
-import { type Clock, systemClock, type Timer } from '../core/support/clock.js'
-import { Hysteresis } from '../core/support/hysteresis.js'
-import { CALLBACK, CLOCK, MAX_TIMER_MS, number, object } from '../core/support/kinds.js'
-import { checkOptions, type Kind, type Kinds, withDefaults } from '../core/support/options.js'
-import { type Burn, BurnRate, HOLD_MS, RELEASE, type Severity } from './burn-rate.js'
+import type { Observed, ObservedNode } from '../core/database/observed.ts'
+import { listen, publish } from '../core/events/events.ts'
+import type { RegionLag } from '../core/regions/region-lag.ts'
+import { checkDatabase } from '../core/support/check-database.ts'
+import { type Clock, systemClock, type Timer } from '../core/support/clock.ts'
+import { Hysteresis } from '../core/support/hysteresis.ts'
+import { CALLBACK, CLOCK, MAX_TIMER_MS, number, object } from '../core/support/kinds.ts'
+import { checkOptions, type Kind, type Kinds, withDefaults } from '../core/support/options.ts'
+import { type Burn, BurnRate, HOLD_MS, RELEASE, type Severity } from './burn-rate.ts'
 
 /** The service level objectives for reads. */
 export interface Objective {

@@ -5,6 +5,6 @@ export {
   type ErrorBudgetOptions,
   errorBudget,
   type Objective,
-} from './error-budget.js'
-export { type OpenTelemetryOptions, openTelemetry } from './opentelemetry.js'
-export { type Exporter, type PrometheusOptions, prometheus } from './prometheus.js'
+} from './error-budget.ts'
+export { type OpenTelemetryOptions, openTelemetry } from './opentelemetry.ts'
+export { type Exporter, type PrometheusOptions, prometheus } from './prometheus.ts'

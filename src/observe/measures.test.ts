@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { ADDED_LATENCY, MEASURES } from './measures.js'
-import { prometheusName } from './prometheus.js'
+import { ADDED_LATENCY, MEASURES } from './measures.ts'
+import { prometheusName } from './prometheus.ts'
 
 const ALL = [...MEASURES, { ...ADDED_LATENCY, kind: 'histogram' as const }]
 

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { SlidingCounts } from './sliding-counts.js'
+import { SlidingCounts } from './sliding-counts.ts'
 
 test('a window counts what happened in it, to the width of a bucket', async () => {
   const events = fc.array(fc.record({ afterMs: fc.nat(5_000), bad: fc.boolean() }), { maxLength: 60 })

@@ -1,7 +1,7 @@
 /** `test/examples/stacks` runs the extension in the real Prisma. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { expect, test } from 'vitest'
-import { readYourWrites } from './prisma.js'
+import { readYourWrites } from './prisma.ts'
 
 /** Collects operations until the next tick, as Prisma does. */
 function batchingByTick() {

@@ -1,15 +1,15 @@
 /** `tidemark/proxy`: the proxy within the application's process, for any driver that takes a URL. */
 import { randomBytes } from 'node:crypto'
-import { DATABASE_OPTIONS, type DatabaseConfig } from '../core/database/database-config.js'
-import type { Observed } from '../core/database/observed.js'
-import { ConfigurationError } from '../core/support/errors.js'
-import { inBackground } from '../core/support/in-background.js'
-import { FLAG, oneOf, TEXT, text } from '../core/support/kinds.js'
-import { checkOptions, type Kinds } from '../core/support/options.js'
-import { splitUrls } from '../engines/postgres/split-urls.js'
-import { unquoted } from '../engines/sql/config.js'
-import { destinationOf, withLibpqModes } from './login/destination.js'
-import { openProxy } from './open-proxy.js'
+import { DATABASE_OPTIONS, type DatabaseConfig } from '../core/database/database-config.ts'
+import type { Observed } from '../core/database/observed.ts'
+import { ConfigurationError } from '../core/support/errors.ts'
+import { inBackground } from '../core/support/in-background.ts'
+import { FLAG, oneOf, TEXT, text } from '../core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../core/support/options.ts'
+import { splitUrls } from '../engines/postgres/split-urls.ts'
+import { unquoted } from '../engines/sql/config.ts'
+import { destinationOf, withLibpqModes } from './login/destination.ts'
+import { openProxy } from './open-proxy.ts'
 
 /** Options of {@link startProxy}. */
 export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs' | 'useReplicas' | 'logger'> {

@@ -1,15 +1,15 @@
 /** Puts the proxy together: the listener logs clients in, and the backend routes their statements. */
-import { ConfigurationError } from '../core/support/errors.js'
-import { MAX_TIMER_MS } from '../core/support/kinds.js'
-import { withDefaults } from '../core/support/options.js'
-import { type Backend, type BackendOptions, openBackend } from './backend.js'
-import { AuthQuery } from './frontend/auth-query.js'
-import { Listener } from './frontend/listener.js'
-import { isLoopback } from './frontend/loopback.js'
-import { certificateOf } from './frontend/opening.js'
-import { Users } from './frontend/users.js'
-import { destinationOf, forgetDestinations, withLibpqModes } from './login/destination.js'
-import { explained, refuseSessionOptions, serverUrlsOf, usersOfUrls } from './urls.js'
+import { ConfigurationError } from '../core/support/errors.ts'
+import { MAX_TIMER_MS } from '../core/support/kinds.ts'
+import { withDefaults } from '../core/support/options.ts'
+import { type Backend, type BackendOptions, openBackend } from './backend.ts'
+import { AuthQuery } from './frontend/auth-query.ts'
+import { Listener } from './frontend/listener.ts'
+import { isLoopback } from './frontend/loopback.ts'
+import { certificateOf } from './frontend/opening.ts'
+import { Users } from './frontend/users.ts'
+import { destinationOf, forgetDestinations, withLibpqModes } from './login/destination.ts'
+import { explained, refuseSessionOptions, serverUrlsOf, usersOfUrls } from './urls.ts'
 
 export const PROXY_DEFAULTS = Object.freeze({
   host: '127.0.0.1',

@@ -1,4 +1,4 @@
-import { type Driver, requireDriver } from '../engines/postgres/driver/driver.js'
+import { type Driver, requireDriver } from '../engines/postgres/driver/driver.ts'
 
 /**
  * The `pg` of the proxy's own connections. In the package, `scripts/bundle.mjs` replaces this module with one that has

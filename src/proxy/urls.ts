@@ -1,10 +1,10 @@
 /** What the servers' URLs mean for the proxy, besides where the servers are. */
-import { ConfigurationError } from '../core/support/errors.js'
-import { splitUrls } from '../engines/postgres/split-urls.js'
-import { userSuffixOf } from './backend/addresses.js'
-import type { ServerUrls } from './backend.js'
-import { isLoopback } from './frontend/loopback.js'
-import { destinationOf, optionOf, withLibpqModes } from './login/destination.js'
+import { ConfigurationError } from '../core/support/errors.ts'
+import { splitUrls } from '../engines/postgres/split-urls.ts'
+import { userSuffixOf } from './backend/addresses.ts'
+import type { ServerUrls } from './backend.ts'
+import { isLoopback } from './frontend/loopback.ts'
+import { destinationOf, optionOf, withLibpqModes } from './login/destination.ts'
 
 /** Options of a URL that applications use to set up their sessions. */
 const SESSION_OPTIONS = `options search_path schema currentSchema timezone TimeZone statement_timeout lock_timeout

@@ -1,9 +1,9 @@
 import { rm } from 'node:fs/promises'
-import { ConfigurationError } from '../core/support/errors.js'
-import type { Links } from './network/links.js'
-import type { ReservedPorts } from './network/reserved-ports.js'
-import type { AdminConnection, TestServer } from './test-server.js'
-import type { Workspace } from './workspace.js'
+import { ConfigurationError } from '../core/support/errors.ts'
+import type { Links } from './network/links.ts'
+import type { ReservedPorts } from './network/reserved-ports.ts'
+import type { AdminConnection, TestServer } from './test-server.ts'
+import type { Workspace } from './workspace.ts'
 
 /** What the nodes of a cluster share. */
 export interface ClusterParts {

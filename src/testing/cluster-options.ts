@@ -1,6 +1,6 @@
-import { ConfigurationError } from '../core/support/errors.js'
-import { TIMEOUT } from '../core/support/kinds.js'
-import { checkOptions, type Kinds } from '../core/support/options.js'
+import { ConfigurationError } from '../core/support/errors.ts'
+import { TIMEOUT } from '../core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../core/support/options.ts'
 
 /** The default time-out of each method of a cluster. */
 export const OPERATION_TIMEOUT_MS = 30_000

@@ -2,9 +2,9 @@ import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from './index.js'
-import { ReservedPorts } from './network/reserved-ports.js'
-import { allProcesses, commandLine } from './process-info.js'
+import { type Cluster, startCluster } from './index.ts'
+import { ReservedPorts } from './network/reserved-ports.ts'
+import { allProcesses, commandLine } from './process-info.ts'
 
 const HOUR_MS = 3_600_000
 

@@ -1,6 +1,6 @@
-import { FLAG, NAME } from '../core/support/kinds.js'
-import { checkOptions } from '../core/support/options.js'
-import type { ClusterNodes } from './cluster-nodes.js'
+import { FLAG, NAME } from '../core/support/kinds.ts'
+import { checkOptions } from '../core/support/options.ts'
+import type { ClusterNodes } from './cluster-nodes.ts'
 import {
   type AddReplicaOptions,
   checkWhole,
@@ -10,8 +10,8 @@ import {
   type TimeoutOption,
   timeoutOf,
   type UrlOptions,
-} from './cluster-options.js'
-import type { Link } from './network/link.js'
+} from './cluster-options.ts'
+import type { Link } from './network/link.ts'
 
 /**
  * A real primary and its replicas. Start one with `startCluster` (PostgreSQL) or `startMysqlCluster`.

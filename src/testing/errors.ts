@@ -1,4 +1,4 @@
-import { TidemarkError } from '../core/support/errors.js'
+import { TidemarkError } from '../core/support/errors.ts'
 
 /** A server of the test cluster did not start, or its data could not be created. The message ends with the program's log. */
 export class ClusterStartError extends TidemarkError {

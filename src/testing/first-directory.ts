@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process'
 import { chown, mkdir } from 'node:fs/promises'
 import { promisify } from 'node:util'
-import { ClusterStartError } from './errors.js'
-import { type ServerHome, serverEnvironment } from './test-server.js'
+import { ClusterStartError } from './errors.ts'
+import { type ServerHome, serverEnvironment } from './test-server.ts'
 
 const MAX_OUTPUT_BYTES = 1_000_000
 

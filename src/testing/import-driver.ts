@@ -1,4 +1,4 @@
-import { MissingPeerError } from '../core/support/errors.js'
+import { MissingPeerError } from '../core/support/errors.ts'
 
 /** Runs `load`, which imports the package `name`. Throws `MissingPeerError` if the package is not installed. */
 export async function importDriver<Driver>(name: string, load: () => Promise<Driver>): Promise<Driver> {

@@ -6,23 +6,23 @@
  * - the tests that every engine has to pass. An engine connects Tidemark to one kind of database.
  */
 
-export type { Cluster } from './cluster.js'
-export type { AddReplicaOptions, PromoteOptions, TimeoutOption, UrlOptions } from './cluster-options.js'
-export type { ServerUser } from './copy-tree.js'
-export type { Capabilities, ContractClient, ContractCluster, EngineUnderTest } from './engine-contract/engine-under-test.js'
-export { type TestFramework, testEngine } from './engine-contract/test-engine.js'
-export { ClusterStartError, ClusterTimeoutError } from './errors.js'
-export { type CheckOptions, checkHistory } from './history/check-history.js'
-export { describeViolation } from './history/describe-violation.js'
-export { HistoryError } from './history/history-error.js'
+export type { Cluster } from './cluster.ts'
+export type { AddReplicaOptions, PromoteOptions, TimeoutOption, UrlOptions } from './cluster-options.ts'
+export type { ServerUser } from './copy-tree.ts'
+export type { Capabilities, ContractClient, ContractCluster, EngineUnderTest } from './engine-contract/engine-under-test.ts'
+export { type TestFramework, testEngine } from './engine-contract/test-engine.ts'
+export { ClusterStartError, ClusterTimeoutError } from './errors.ts'
+export { type CheckOptions, checkHistory } from './history/check-history.ts'
+export { describeViolation } from './history/describe-violation.ts'
+export { HistoryError } from './history/history-error.ts'
 export {
   type Begun,
   type Ended,
   HistoryRecorder,
   type HistoryRecorderOptions,
   type Pending,
-} from './history/history-recorder.js'
-export { readHistory } from './history/read-history.js'
+} from './history/history-recorder.ts'
+export { readHistory } from './history/read-history.ts'
 export type {
   AskedGuarantee,
   FinalRecord,
@@ -32,13 +32,13 @@ export type {
   ReadValue,
   VersionRecord,
   WrittenValue,
-} from './history/record.js'
-export type { HistoryCounts, HistoryReport, LostWrites, RuleReport, Verdict, Violation } from './history/report.js'
-export type { RuleName } from './history/rules.js'
-export { writeHistory } from './history/write-history.js'
-export type { MysqlFlavor } from './mysql/flavors.js'
-export { type StartMysqlClusterOptions, startMysqlCluster } from './mysql/start-mysql-cluster.js'
-export { startCluster } from './postgres/start-cluster.js'
-export type { RegionAddresses, Regions } from './regions/regions.js'
-export { type StartRegionsOptions, startRegions } from './regions/start-regions.js'
-export type { StartClusterOptions } from './start-in-workspace.js'
+} from './history/record.ts'
+export type { HistoryCounts, HistoryReport, LostWrites, RuleReport, Verdict, Violation } from './history/report.ts'
+export type { RuleName } from './history/rules.ts'
+export { writeHistory } from './history/write-history.ts'
+export type { MysqlFlavor } from './mysql/flavors.ts'
+export { type StartMysqlClusterOptions, startMysqlCluster } from './mysql/start-mysql-cluster.ts'
+export { startCluster } from './postgres/start-cluster.ts'
+export type { RegionAddresses, Regions } from './regions/regions.ts'
+export { type StartRegionsOptions, startRegions } from './regions/start-regions.ts'
+export type { StartClusterOptions } from './start-in-workspace.ts'

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { expect, test } from 'vitest'
-import { allProcesses, childrenOf, commandLine, hasEnded, isHalted, ownIdentity } from './process-info.js'
+import { allProcesses, childrenOf, commandLine, hasEnded, isHalted, ownIdentity } from './process-info.ts'
 
 test('a process has ended if its pid is free, belongs to another process, or is from before a reboot', async () => {
   const own = ownIdentity()

@@ -1,14 +1,14 @@
 /** The part of a cluster's start that is the same for all databases: options, directory, time-out and clean-up. */
 import { randomBytes } from 'node:crypto'
-import { FLAG, number, object, SIGNAL, TIMEOUT } from '../core/support/kinds.js'
-import type { Kinds } from '../core/support/options.js'
-import type { ClusterParts } from './cluster-nodes.js'
-import type { ServerUser } from './copy-tree.js'
-import { ClusterTimeoutError } from './errors.js'
-import { Links } from './network/links.js'
-import { ReservedPorts } from './network/reserved-ports.js'
-import type { Deadline, ServerHome, TestServer } from './test-server.js'
-import { createWorkspace } from './workspace.js'
+import { FLAG, number, object, SIGNAL, TIMEOUT } from '../core/support/kinds.ts'
+import type { Kinds } from '../core/support/options.ts'
+import type { ClusterParts } from './cluster-nodes.ts'
+import type { ServerUser } from './copy-tree.ts'
+import { ClusterTimeoutError } from './errors.ts'
+import { Links } from './network/links.ts'
+import { ReservedPorts } from './network/reserved-ports.ts'
+import type { Deadline, ServerHome, TestServer } from './test-server.ts'
+import { createWorkspace } from './workspace.ts'
 
 const MAX_REPLICAS = 9
 /** The id of the user `nobody` on most systems. Database servers refuse to run as root, so root's servers run as this user. */

@@ -2,11 +2,11 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { chownSync, closeSync, fstatSync, openSync, readSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ServerUser } from './copy-tree.js'
-import { ClusterStartError } from './errors.js'
-import type { ReservedPorts } from './network/reserved-ports.js'
-import { childrenOf, isHalted, sendSignal } from './process-info.js'
-import { until } from './until.js'
+import type { ServerUser } from './copy-tree.ts'
+import { ClusterStartError } from './errors.ts'
+import type { ReservedPorts } from './network/reserved-ports.ts'
+import { childrenOf, isHalted, sendSignal } from './process-info.ts'
+import { until } from './until.ts'
 
 const LOG_TAIL_BYTES = 4_000
 const PORT_ATTEMPTS = 20

@@ -1,7 +1,7 @@
 /** Which replica follows which node: cascades, promotions, rejoining nodes, and replicas with a paused receiver. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { promoteBesidePrimary, untilLeading } from '../../test/support/promotion.js'
-import { type Cluster, startCluster } from './index.js'
+import { promoteBesidePrimary, untilLeading } from '../../test/support/promotion.ts'
+import { type Cluster, startCluster } from './index.ts'
 
 const HOUR_MS = 3_600_000
 

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ClusterTimeoutError } from './errors.js'
+import { ClusterTimeoutError } from './errors.ts'
 
 const POLL_INTERVAL_MS = 10
 

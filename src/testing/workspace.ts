@@ -6,8 +6,8 @@ import { chmodSync, existsSync, lstatSync, mkdtempSync, readdirSync, readFileSyn
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { allProcesses, childrenOf, commandLine, hasEnded, ownIdentity, type ProcessIdentity, sendSignal } from './process-info.js'
-import { until } from './until.js'
+import { allProcesses, childrenOf, commandLine, hasEnded, ownIdentity, type ProcessIdentity, sendSignal } from './process-info.ts'
+import { until } from './until.ts'
 
 const PREFIX = 'tidemark-cluster-'
 const OWNER_FILE = 'owner.json'

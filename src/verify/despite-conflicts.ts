@@ -1,4 +1,4 @@
-import { rerouteReasonOf } from '../engines/postgres/driver/driver-errors.js'
+import { rerouteReasonOf } from '../engines/postgres/driver/driver-errors.ts'
 
 const ATTEMPTS = 5
 

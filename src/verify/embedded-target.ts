@@ -1,9 +1,9 @@
-import type { Cluster, StartMysqlClusterOptions } from '../testing/index.js'
-import { Balancer } from './balancer.js'
-import { despiteConflicts } from './despite-conflicts.js'
-import type { ToolEngine } from './engines/tool-engine.js'
-import { mostAdvancedReplica } from './most-advanced-replica.js'
-import type { Target } from './target.js'
+import type { Cluster, StartMysqlClusterOptions } from '../testing/index.ts'
+import { Balancer } from './balancer.ts'
+import { despiteConflicts } from './despite-conflicts.ts'
+import type { ToolEngine } from './engines/tool-engine.ts'
+import { mostAdvancedReplica } from './most-advanced-replica.ts'
+import type { Target } from './target.ts'
 
 /**
  * Starts a new cluster for this run: a primary, two replicas, and a balancer in front of the replicas.

@@ -1,4 +1,4 @@
-import { TidemarkError } from '../core/support/errors.js'
+import { TidemarkError } from '../core/support/errors.ts'
 
 /** A verification run was not possible, or left something behind on the servers. The message has the reason and the remedy. */
 export class VerifyError extends TidemarkError {

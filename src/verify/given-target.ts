@@ -1,6 +1,6 @@
-import type { ToolEngine, VerifiedNode } from './engines/tool-engine.js'
-import { LagInjector } from './lag-injector.js'
-import type { Target } from './target.js'
+import type { ToolEngine, VerifiedNode } from './engines/tool-engine.ts'
+import { LagInjector } from './lag-injector.ts'
+import type { Target } from './target.ts'
 
 export interface GivenCluster {
   readonly nodes: readonly VerifiedNode[]

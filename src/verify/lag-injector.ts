@@ -1,7 +1,7 @@
 /** Makes the replicas of a running cluster lag, and restores them. */
-import type { ReplicaControl, ToolEngine, VerifiedNode } from './engines/tool-engine.js'
-import { VerifyError } from './errors.js'
-import type { LagControl } from './target.js'
+import type { ReplicaControl, ToolEngine, VerifiedNode } from './engines/tool-engine.ts'
+import { VerifyError } from './errors.ts'
+import type { LagControl } from './target.ts'
 
 export class LagInjector implements LagControl {
   readonly #replicas: ReadonlyMap<string, ReplicaControl>

@@ -1,5 +1,5 @@
-import type { Cluster } from '../testing/index.js'
-import { engineOf } from './engines/index.js'
+import type { Cluster } from '../testing/index.ts'
+import { engineOf } from './engines/index.ts'
 
 /**
  * Finds the running replica that has received the most of the primary's log. A failover must promote this replica. Otherwise

@@ -1,5 +1,5 @@
-import type { Outcome } from '../core/events/outcome.js'
-import type { AskedGuarantee } from '../testing/history/record.js'
+import type { Outcome } from '../core/events/outcome.ts'
+import type { AskedGuarantee } from '../testing/history/record.ts'
 
 /** The answer to a write. `prev` is the value that the write replaced, or `undefined` if the path does not return it. */
 export interface Written {

@@ -1,4 +1,4 @@
-import type { PlainPool, ToolEngine, VerifiedNode } from './engines/tool-engine.js'
+import type { PlainPool, ToolEngine, VerifiedNode } from './engines/tool-engine.ts'
 
 /** The most connections to each node, for all reads and writes that bypass Tidemark. */
 const MAX_CONNECTIONS = 10

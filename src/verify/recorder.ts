@@ -1,4 +1,4 @@
-import type { AskedGuarantee, OperationRecord, ReadValue, WrittenValue } from '../testing/history/record.js'
+import type { AskedGuarantee, OperationRecord, ReadValue, WrittenValue } from '../testing/history/record.ts'
 
 /** The most operations of a run. They are all in memory, so the run ends early when it reaches this number. */
 export const MAX_OPERATIONS = 2_000_000

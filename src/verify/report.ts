@@ -1,8 +1,8 @@
-import { checkHistory } from '../testing/history/check-history.js'
-import type { FinalRecord, OperationRecord, VersionRecord } from '../testing/history/record.js'
-import type { HistoryReport } from '../testing/history/report.js'
-import { percentile } from './percentile.js'
-import type { Measured, Recorder } from './recorder.js'
+import { checkHistory } from '../testing/history/check-history.ts'
+import type { FinalRecord, OperationRecord, VersionRecord } from '../testing/history/record.ts'
+import type { HistoryReport } from '../testing/history/report.ts'
+import { percentile } from './percentile.ts'
+import type { Measured, Recorder } from './recorder.ts'
 
 export interface PathReport {
   readonly path: string

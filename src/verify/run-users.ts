@@ -1,9 +1,9 @@
 import { setMaxListeners } from 'node:events'
-import { allEnded } from './clean-up.js'
-import { Pace } from './pace.js'
-import type { Path } from './path.js'
-import type { Recorder } from './recorder.js'
-import { type User, usersOf, type WorkloadContext } from './workload.js'
+import { allEnded } from './clean-up.ts'
+import { Pace } from './pace.ts'
+import type { Path } from './path.ts'
+import type { Recorder } from './recorder.ts'
+import { type User, usersOf, type WorkloadContext } from './workload.ts'
 
 export interface Paths {
   readonly fenced: readonly Path[]

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { VersionRecord } from '../testing/history/record.js'
-import { despiteConflicts } from './despite-conflicts.js'
-import type { KeyValueSql, ScratchSql } from './engines/tool-engine.js'
-import { VerifyError } from './errors.js'
-import type { RawNodes } from './raw-nodes.js'
+import type { VersionRecord } from '../testing/history/record.ts'
+import { despiteConflicts } from './despite-conflicts.ts'
+import type { KeyValueSql, ScratchSql } from './engines/tool-engine.ts'
+import { VerifyError } from './errors.ts'
+import type { RawNodes } from './raw-nodes.ts'
 
 const PREFIX = 'tidemark_verify_'
 /** How long a replica may take to apply the new table. */

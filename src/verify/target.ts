@@ -1,4 +1,4 @@
-import type { ToolEngine, VerifiedNode } from './engines/tool-engine.js'
+import type { ToolEngine, VerifiedNode } from './engines/tool-engine.ts'
 
 /** The cluster to verify, and what the run may do to it. */
 export interface Target {

@@ -1,12 +1,12 @@
 /** The test users of one path (one way from an application to its data). They write and immediately read back. */
-import { LostWriteError, NoPrimaryError } from '../core/execution/errors.js'
-import { SESSION_CACHE } from '../core/routing/outcome-of.js'
-import { NotAppliedError } from '../core/routing/write-policy.js'
-import type { KeyValueSql, ToolEngine } from './engines/tool-engine.js'
-import type { Pace } from './pace.js'
-import type { Client, Path, Seen } from './path.js'
-import type { RawNodes } from './raw-nodes.js'
-import type { Operation, Recorder } from './recorder.js'
+import { LostWriteError, NoPrimaryError } from '../core/execution/errors.ts'
+import { SESSION_CACHE } from '../core/routing/outcome-of.ts'
+import { NotAppliedError } from '../core/routing/write-policy.ts'
+import type { KeyValueSql, ToolEngine } from './engines/tool-engine.ts'
+import type { Pace } from './pace.ts'
+import type { Client, Path, Seen } from './path.ts'
+import type { RawNodes } from './raw-nodes.ts'
+import type { Operation, Recorder } from './recorder.ts'
 
 /** Reads that follow each write. */
 const READS = 4

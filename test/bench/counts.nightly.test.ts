@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import type { Row } from '../../bench/counts/tables.js'
+import type { Row } from '../../bench/counts/tables.ts'
 
 const run = promisify(execFile)
 

@@ -1,6 +1,6 @@
 /** The figures that the benchmarks of overhead derive from their measurements. No benchmark runs. */
 import { expect, test } from 'vitest'
-import { compare } from '../../bench/overhead/comparison.js'
+import { compare } from '../../bench/overhead/comparison.ts'
 import { overhead, primary } from '../../bench/page/blocks.mjs'
 
 const rounds = (...cpuUs: number[]) => cpuUs.map(us => ({ cpuUs: us, wallUs: 2 * us }))

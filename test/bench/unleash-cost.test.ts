@@ -1,9 +1,9 @@
 /** The arithmetic of `unleash-cost`. The benchmark itself does not run in the tests. */
 import { expect, test } from 'vitest'
-import { mainThreadOf, primaryShareOf } from '../../bench/unleash/cost/figures.js'
-import { isPublishable, MIN_ROUNDS, type Result, type Series, type Turn } from '../../bench/unleash/cost/result.js'
-import { costs, savingSentence, tables } from '../../bench/unleash/cost/tables.js'
-import { DEFAULT, type Mode, PLAIN } from '../../bench/unleash/modes.js'
+import { mainThreadOf, primaryShareOf } from '../../bench/unleash/cost/figures.ts'
+import { isPublishable, MIN_ROUNDS, type Result, type Series, type Turn } from '../../bench/unleash/cost/result.ts'
+import { costs, savingSentence, tables } from '../../bench/unleash/cost/tables.ts'
+import { DEFAULT, type Mode, PLAIN } from '../../bench/unleash/modes.ts'
 
 const TURN = { seconds: 2, busy: 0.4, reads: { total: 0, onReplica: 0 }, readMs: 20, writeMs: 30, missed: 0, errors: [] }
 const ALONE = { primaryMs: 8, otherThreadsMs: 1, yardstickMs: 2, peakMb: 300, missed: 0, errors: [] }

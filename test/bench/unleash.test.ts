@@ -1,12 +1,12 @@
 /** The arithmetic behind the chart of `unleash` and the README's sentence. The benchmarks themselves do not run in the tests. */
 import { expect, test } from 'vitest'
-import { defaultSentence, defaultTable } from '../../bench/unleash/default-summary.js'
-import type { Build } from '../../bench/unleash/install.js'
-import { DEFAULT, type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleash/modes.js'
-import { image, picture } from '../../bench/unleash/picture.js'
-import { type Result, rowsOf, type Sample, type Turn } from '../../bench/unleash/result.js'
-import { variantsOf } from '../../bench/unleash/setup.js'
-import { tables } from '../../bench/unleash/tables.js'
+import { defaultSentence, defaultTable } from '../../bench/unleash/default-summary.ts'
+import type { Build } from '../../bench/unleash/install.ts'
+import { DEFAULT, type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleash/modes.ts'
+import { image, picture } from '../../bench/unleash/picture.ts'
+import { type Result, rowsOf, type Sample, type Turn } from '../../bench/unleash/result.ts'
+import { variantsOf } from '../../bench/unleash/setup.ts'
+import { tables } from '../../bench/unleash/tables.ts'
 
 const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2, busy: 0.4 }
 const USUAL: Sample = { ...CPU, replicaShare: 0, checked: 40, missed: 0, errors: [] }

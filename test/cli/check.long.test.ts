@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { writeHistory } from '../../src/testing/index.js'
-import { Script } from '../support/histories.js'
-import { CompiledCli } from './compiled-cli.js'
+import { writeHistory } from '../../src/testing/index.ts'
+import { Script } from '../support/histories.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 let cli: CompiledCli
 const directory = mkdtempSync(join(tmpdir(), 'tidemark-check-'))

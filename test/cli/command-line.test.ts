@@ -1,9 +1,9 @@
 /** A command on real servers, from its arguments to its exit code. The long tests in this folder run the compiled program. */
 import { expect, test } from 'vitest'
-import { runCommandLine } from '../../src/cli/command-line.js'
-import type { StatusReport } from '../../src/cli/status/observer.js'
-import { Terminal } from '../../src/cli/terminal.js'
-import { startCluster } from '../../src/testing/index.js'
+import { runCommandLine } from '../../src/cli/command-line.ts'
+import type { StatusReport } from '../../src/cli/status/observer.ts'
+import { Terminal } from '../../src/cli/terminal.ts'
+import { startCluster } from '../../src/testing/index.ts'
 
 async function status(...urls: readonly string[]) {
   const output: string[] = []

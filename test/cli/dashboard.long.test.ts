@@ -1,8 +1,8 @@
 import { once } from 'node:events'
 import { get } from 'node:http'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { CompiledCli } from './compiled-cli.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 let cli: CompiledCli
 let cluster: Cluster

@@ -1,15 +1,15 @@
 /** What the demo invites its visitors to break. It runs in this process, so that a test can also freeze a server. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { Browser } from '../../src/cli/demo/browser.js'
-import type { DemoState } from '../../src/cli/demo/demo-page.js'
-import { pathOf } from '../../src/cli/demo/policies.js'
-import { ReplicasDemo } from '../../src/cli/demo/replicas-demo.js'
-import { POLICY_NAMES, type PolicyName } from '../../src/cli/demo/scoreboard.js'
-import { engineOption } from '../../src/cli/engine-option.js'
-import type { Cluster } from '../../src/testing/index.js'
-import type { ToolEngine } from '../../src/verify/engines/tool-engine.js'
-import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
-import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
+import { Browser } from '../../src/cli/demo/browser.ts'
+import type { DemoState } from '../../src/cli/demo/demo-page.ts'
+import { pathOf } from '../../src/cli/demo/policies.ts'
+import { ReplicasDemo } from '../../src/cli/demo/replicas-demo.ts'
+import { POLICY_NAMES, type PolicyName } from '../../src/cli/demo/scoreboard.ts'
+import { engineOption } from '../../src/cli/engine-option.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import type { ToolEngine } from '../../src/verify/engines/tool-engine.ts'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.ts'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.ts'
 
 const signal = new AbortController().signal
 const clusters: Cluster[] = []

@@ -1,5 +1,5 @@
 import type { ChildProcess } from 'node:child_process'
-import type { CompiledCli } from './compiled-cli.js'
+import type { CompiledCli } from './compiled-cli.ts'
 
 /** Starts `tidemark demo` on any free port, and waits until its page can be opened. */
 export async function openDemo(

@@ -4,10 +4,10 @@ import { once } from 'node:events'
 import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { StatusReport } from '../../src/cli/status/observer.js'
-import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import { describeEachFlavor, describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { CompiledCli } from './compiled-cli.js'
+import type { StatusReport } from '../../src/cli/status/observer.ts'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { describeEachFlavor, describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 let cli: CompiledCli
 beforeAll(async () => {

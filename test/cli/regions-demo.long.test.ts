@@ -3,12 +3,12 @@ import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { evaluateJourneys } from '../../src/cli/demo/regions/journey.js'
-import type { PolicyName } from '../../src/cli/demo/regions/region-policies.js'
-import type { Score } from '../../src/cli/demo/scoreboard.js'
-import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
-import { CompiledCli } from './compiled-cli.js'
-import { openDemo } from './open-demo.js'
+import { evaluateJourneys } from '../../src/cli/demo/regions/journey.ts'
+import type { PolicyName } from '../../src/cli/demo/regions/region-policies.ts'
+import type { Score } from '../../src/cli/demo/scoreboard.ts'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.ts'
+import { CompiledCli } from './compiled-cli.ts'
+import { openDemo } from './open-demo.ts'
 
 /** Three regions start, and a busy machine takes its time. */
 const TIMEOUT_MS = 120_000

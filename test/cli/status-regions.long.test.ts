@@ -1,12 +1,12 @@
 /** `tidemark status` with the servers of several regions, and with replication between them that is stalled. */
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { StatusReport } from '../../src/cli/status/observer.js'
-import { queryRegion } from '../../src/engines/postgres/admin/region-facts.js'
-import { regionProblems } from '../../src/engines/postgres/admin/region-problems.js'
-import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.js'
-import { type Regions, startRegions } from '../../src/testing/index.js'
-import { CompiledCli } from './compiled-cli.js'
+import type { StatusReport } from '../../src/cli/status/observer.ts'
+import { queryRegion } from '../../src/engines/postgres/admin/region-facts.ts'
+import { regionProblems } from '../../src/engines/postgres/admin/region-problems.ts'
+import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.ts'
+import { type Regions, startRegions } from '../../src/testing/index.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 const SCHEMA = `CREATE TABLE photos (id int PRIMARY KEY); CREATE PUBLICATION photos FOR TABLE photos; ${CREATE_REGION_TABLE}
   CREATE ROLE app LOGIN PASSWORD 'sesame'; GRANT SELECT, INSERT, DELETE ON tidemark_regions TO app`

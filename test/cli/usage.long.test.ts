@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { duration } from '../../src/cli/format.js'
-import { table } from '../../src/cli/table.js'
-import { printable, Terminal, type TextStream } from '../../src/cli/terminal.js'
-import { CompiledCli } from './compiled-cli.js'
+import { duration } from '../../src/cli/format.ts'
+import { table } from '../../src/cli/table.ts'
+import { printable, Terminal, type TextStream } from '../../src/cli/terminal.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 let cli: CompiledCli
 

@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
-import { storeDecision } from '../../src/engines/postgres/connections/internal/store-decision.js'
-import { parseStored, STORED } from '../../src/engines/postgres/server/decisions.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { until } from '../support/database.js'
-import { CompiledCli } from './compiled-cli.js'
+import { storeDecision } from '../../src/engines/postgres/connections/internal/store-decision.ts'
+import { parseStored, STORED } from '../../src/engines/postgres/server/decisions.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { until } from '../support/database.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 let cli: CompiledCli
 let cluster: Cluster

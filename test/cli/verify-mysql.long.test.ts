@@ -1,9 +1,9 @@
 /** `tidemark verify`, compiled, on MySQL and MariaDB. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { startMysqlCluster } from '../../src/testing/index.js'
-import type { VerifyReport } from '../../src/verify/verify.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
-import { CompiledCli } from './compiled-cli.js'
+import { startMysqlCluster } from '../../src/testing/index.ts'
+import type { VerifyReport } from '../../src/verify/verify.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 const LONG = { timeout: 300_000 }
 

@@ -4,12 +4,12 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { grantsFor } from '../../src/engines/postgres/server/grants.js'
-import { startCluster } from '../../src/testing/index.js'
-import { programsOf } from '../../src/testing/postgres/packaged-programs.js'
-import { INSTALL_TIMEOUT_MS, installDependencies } from '../examples/install-example.js'
-import { DEFAULT_POLL_TIMEOUT, openDatabase, until } from '../support/database.js'
-import { CompiledCli } from './compiled-cli.js'
+import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { startCluster } from '../../src/testing/index.ts'
+import { programsOf } from '../../src/testing/postgres/packaged-programs.ts'
+import { INSTALL_TIMEOUT_MS, installDependencies } from '../examples/install-example.ts'
+import { DEFAULT_POLL_TIMEOUT, openDatabase, until } from '../support/database.ts'
+import { CompiledCli } from './compiled-cli.ts'
 
 /** PostgreSQL refuses to run as root, so the programs must then be readable for other users. */
 const SERVER_USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : undefined

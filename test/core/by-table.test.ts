@@ -1,10 +1,10 @@
 /** When a process reads the primary's log by default. `latest.test.ts` and the simulator check what its reads see. */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { SimulatedNode } from '../../proof/simulated/simulated-node.js'
-import { TableFences } from '../../src/core/latest/table-fences.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { SimulatedNode } from '../../proof/simulated/simulated-node.ts'
+import { TableFences } from '../../src/core/latest/table-fences.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 /** The primary is `a`. Reading its log costs it `busyMs` each time. */
 async function opened(config: Partial<SimulatedDatabaseConfig> = {}, { busyMs = 0 } = {}) {

@@ -1,12 +1,12 @@
 /** One caller's reads never go backwards. The primary is `a`, and the replicas are `b` and `c`. */
 import { expect, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { ReadOptions, SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { singleReplica } from '../../src/core/routing/single-replica.js'
-import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { ReadOptions, SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { singleReplica } from '../../src/core/routing/single-replica.ts'
+import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const ON_PRIMARY = { ladder: [primary()] }
 

@@ -3,9 +3,9 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, test } from 'vitest'
-import { sendRead } from '../../proof/simulated/statements.js'
-import { ReadCost } from '../../src/core/routing/read-cost.js'
-import { latestWorld } from './latest-world.js'
+import { sendRead } from '../../proof/simulated/statements.ts'
+import { ReadCost } from '../../src/core/routing/read-cost.ts'
+import { latestWorld } from './latest-world.ts'
 
 async function worldAt(lagMs: number, config = {}) {
   const world = await latestWorld({ lagMs }, config)

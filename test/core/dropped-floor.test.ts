@@ -1,12 +1,12 @@
 /** A named user's read begins while the primary `a` seems to be down, so it drops the token store's floor. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { wait } from '../../src/core/routing/wait.js'
-import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { wait } from '../../src/core/routing/wait.ts'
+import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const LADDER = [replica(), wait({ budgetMs: 5_000 }), primary()]
 

@@ -1,8 +1,8 @@
 /** When a dry run logs its result, on virtual time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const MINUTE_MS = 60_000
 const OFF = expect.stringMatching(/^dry: Replicas are off/)

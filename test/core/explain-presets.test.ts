@@ -1,13 +1,13 @@
 /** With every preset, the answer of `explain()` must describe the read that a session with the same token then makes. */
 import { describe, expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { Outcome } from '../../src/core/events/outcome.js'
-import { stale } from '../../src/core/routing/degrade.js'
-import { PRESETS, type PresetName } from '../../src/core/routing/presets.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { Outcome } from '../../src/core/events/outcome.ts'
+import { stale } from '../../src/core/routing/degrade.ts'
+import { PRESETS, type PresetName } from '../../src/core/routing/presets.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const CONFIG = { secret: 'a secret for simulated tokens', logger: { warn() {} }, nodes: [{ id: 'a' }, { id: 'b' }, { id: 'c' }] }
 const REPLICAS = ['b', 'c']

@@ -1,12 +1,12 @@
 /** `explain()` must name the server that a session with the same token reads from. */
 import { describe, expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { notReady } from '../../src/core/routing/degrade.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { redirectToken } from '../../src/http/response/redirect-token.js'
-import { twoRegions } from '../engines/simulated-regions.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { notReady } from '../../src/core/routing/degrade.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { redirectToken } from '../../src/http/response/redirect-token.ts'
+import { twoRegions } from '../engines/simulated-regions.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const CONFIG = { secret: 'a secret for simulated tokens', logger: { warn() {} }, nodes: [{ id: 'a' }, { id: 'b' }] }
 const WITHOUT_PRIMARY = [replica(), notReady()]

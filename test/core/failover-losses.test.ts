@@ -1,8 +1,8 @@
 /** With default options and no token, the operator learns once what a failover has lost. */
 import { describe, expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 describe.each([
   ['LSNs', undefined],

@@ -1,13 +1,13 @@
 /** The option `failoverWaitMs`, on the virtual clock. The primary is `a`. */
 import { getEventListeners, setMaxListeners } from 'node:events'
 import { describe, expect, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { MAX_FAILOVER_WAITERS } from '../../src/core/execution/failover-wait.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { asWrite } from '../../src/core/write/writes.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { MAX_FAILOVER_WAITERS } from '../../src/core/execution/failover-wait.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { asWrite } from '../../src/core/write/writes.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const WAIT_MS = 10_000
 /** The virtual time of a failed attempt to connect is far below this. */

@@ -1,14 +1,14 @@
 /** What the unit tests of the core share. */
 import { type ChannelListener, subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { onTestFinished } from 'vitest'
-import { Cluster } from '../../src/core/cluster/cluster.js'
-import type { Events } from '../../src/core/events/events.js'
-import type { Served } from '../../src/core/events/outcome.js'
-import type { Node, NodeConfig } from '../../src/core/node/node.js'
-import { lineageOf, type Observation } from '../../src/core/position/timeline.js'
-import type { Rung } from '../../src/core/routing/ladder.js'
-import type { Router } from '../../src/core/routing/router.js'
-import { type ReadRequest, Walk } from '../../src/core/routing/walk.js'
+import { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { Events } from '../../src/core/events/events.ts'
+import type { Served } from '../../src/core/events/outcome.ts'
+import type { Node, NodeConfig } from '../../src/core/node/node.ts'
+import { lineageOf, type Observation } from '../../src/core/position/timeline.ts'
+import type { Rung } from '../../src/core/routing/ladder.ts'
+import type { Router } from '../../src/core/routing/router.ts'
+import { type ReadRequest, Walk } from '../../src/core/routing/walk.ts'
 
 export const SYSTEM = '7000000000000000001'
 export const T1 = lineageOf(SYSTEM, 1)

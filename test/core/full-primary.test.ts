@@ -1,8 +1,8 @@
 /** Reads without tokens while the primary's pool is full. All times are virtual. */
 import { expect, test } from 'vitest'
-import { sendRead } from '../../proof/simulated/statements.js'
-import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.js'
-import { latestWorld } from './latest-world.js'
+import { sendRead } from '../../proof/simulated/statements.ts'
+import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.ts'
+import { latestWorld } from './latest-world.ts'
 
 const HOUR_MS = 3_600_000
 const PATIENT = { maxConnections: 10, connectTimeoutMs: HOUR_MS, statementTimeoutMs: HOUR_MS }

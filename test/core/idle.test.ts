@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { Authority } from '../../src/core/cluster/authority.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { Authority } from '../../src/core/cluster/authority.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 /** A process whose first poll is its last one. The primary is `a`. */
 async function opened(authority?: Authority) {

@@ -1,14 +1,14 @@
 /** In-sync replicas on virtual time. The primary is `a`, and the replicas are `b` and `c`. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { SimulatedNode } from '../../proof/simulated/simulated-node.js'
-import { LEASE_MS } from '../../src/core/commit-wait/entry.js'
-import { ReplicaChoice } from '../../src/core/commit-wait/replica-choice.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { simulatedRegions } from '../engines/simulated-regions.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { SimulatedNode } from '../../proof/simulated/simulated-node.ts'
+import { LEASE_MS } from '../../src/core/commit-wait/entry.ts'
+import { ReplicaChoice } from '../../src/core/commit-wait/replica-choice.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { simulatedRegions } from '../engines/simulated-regions.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const SETTLED_MS = LEASE_MS + 300
 let names = 0

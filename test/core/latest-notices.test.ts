@@ -1,6 +1,6 @@
 /** What the log says with the guarantee `latest`, on virtual time. */
 import { expect, test } from 'vitest'
-import { latestWorld } from './latest-world.js'
+import { latestWorld } from './latest-world.ts'
 
 /** A minute of traffic. */
 const MINUTE = [60, 1_000] as const

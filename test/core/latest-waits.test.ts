@@ -1,7 +1,7 @@
 /** How long reads with the guarantee `latest` wait for replicas. All times are virtual. */
 import { describe, expect, test } from 'vitest'
-import { fastest } from '../../src/index.js'
-import { latestWorld } from './latest-world.js'
+import { fastest } from '../../src/index.ts'
+import { latestWorld } from './latest-world.ts'
 
 type World = Awaited<ReturnType<typeof latestWorld>>
 

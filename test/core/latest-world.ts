@@ -1,7 +1,7 @@
 /** A process with the guarantee `latest` beside another program that commits steadily, on virtual time. */
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 interface Traffic {
   readonly lagMs: number

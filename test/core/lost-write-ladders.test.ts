@@ -1,13 +1,13 @@
 /** A lost write is reported once, also if the ladder would not reach the primary. */
 import { describe, expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { notReady, stale } from '../../src/core/routing/degrade.js'
-import type { Ladder } from '../../src/core/routing/ladder.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { wait } from '../../src/core/routing/wait.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { notReady, stale } from '../../src/core/routing/degrade.ts'
+import type { Ladder } from '../../src/core/routing/ladder.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { wait } from '../../src/core/routing/wait.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const STALE = stale({ maxLagMs: 60_000 })
 

@@ -1,12 +1,12 @@
 /** Quorum reads while the primary is down. `core/read/quorum-position.ts` has the argument. */
 import { describe, expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { quorum } from '../../src/core/routing/quorum.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import { readInHalves, simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { quorum } from '../../src/core/routing/quorum.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import { readInHalves, simulatedWorld } from '../engines/simulated-world.ts'
 
 const IDLE_MS = 30_000
 const FOUND = { value: 'new', rung: 'quorum(majority)' }

@@ -1,6 +1,6 @@
 /** The lag between regions, as `status()` shows it. */
 import { expect, test } from 'vitest'
-import { simulatedRegions } from '../engines/simulated-regions.js'
+import { simulatedRegions } from '../engines/simulated-regions.ts'
 
 const ROUND_MS = 2_000
 

@@ -1,6 +1,6 @@
 /** A region loses writes, or is removed with them. Their users are in another region by then. */
 import { expect, test } from 'vitest'
-import { simulatedRegions, twoRegions } from '../engines/simulated-regions.js'
+import { simulatedRegions, twoRegions } from '../engines/simulated-regions.ts'
 
 const ANN = { user: 'ann' }
 

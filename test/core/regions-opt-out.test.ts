@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { twoRegions } from '../engines/simulated-regions.js'
+import { twoRegions } from '../engines/simulated-regions.ts'
 
 test('a read that opts out does not wait for a write from another region', async () => {
   const { eu, us, write, during, replication } = await twoRegions()

@@ -1,6 +1,6 @@
 /** A region cannot be reached, or its writes do not arrive. */
 import { expect, test } from 'vitest'
-import { simulatedRegions, twoRegions } from '../engines/simulated-regions.js'
+import { simulatedRegions, twoRegions } from '../engines/simulated-regions.ts'
 
 const ANN = { user: 'ann' }
 const NOT_ARRIVED = { code: 'TIDEMARK_NOT_ARRIVED' }

@@ -1,7 +1,7 @@
 /** Both regions answer, but the replication between them has stopped. */
 import { expect, test } from 'vitest'
-import type { SessionOptions } from '../../src/core/session/session.js'
-import { twoRegions } from '../engines/simulated-regions.js'
+import type { SessionOptions } from '../../src/core/session/session.ts'
+import { twoRegions } from '../engines/simulated-regions.ts'
 
 const ANN = { user: 'ann' }
 const UNPROVEN = { guarantee: 'eventual', fallback: 'other-region' }

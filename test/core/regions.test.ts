@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { memoryCacheStore } from '../../src/core/cache/cache-store.js'
-import { fencedCache } from '../../src/core/cache/fenced-cache.js'
-import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import { simulatedRegions, twoRegions } from '../engines/simulated-regions.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { memoryCacheStore } from '../../src/core/cache/cache-store.ts'
+import { fencedCache } from '../../src/core/cache/fenced-cache.ts'
+import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import { simulatedRegions, twoRegions } from '../engines/simulated-regions.ts'
 
 const ANN = { user: 'ann' }
 

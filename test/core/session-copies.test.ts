@@ -5,14 +5,14 @@
  * uncertainty therefore keeps a read from missing `new`. Without a primary, a floor is dropped, and uncertainty fails the read.
  */
 import { describe, expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { MARK_MS } from '../../src/core/store/store-mark.js'
-import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.js'
-import { UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
-import { redirectToken } from '../../src/http/response/redirect-token.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { MARK_MS } from '../../src/core/store/store-mark.ts'
+import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.ts'
+import { UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
+import { redirectToken } from '../../src/http/response/redirect-token.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const ANN = { user: 'ann' }
 const CONFIG = { secret: 'a secret for simulated tokens', logger: { warn() {} }, nodes: [{ id: 'a' }, { id: 'b' }] }

@@ -1,10 +1,10 @@
 /** Two simulated processes that share a token store. The replicas are `b` and `c`. */
 
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 export const DOC = { objects: ['doc'] }
 

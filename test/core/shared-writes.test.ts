@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import { keyOfObject, OBJECT_KEYS } from '../../src/core/store/shared-writes.js'
-import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import { ConfigurationError } from '../../src/index.js'
-import { DOC, sharedWorld } from './shared-world.js'
+import { keyOfObject, OBJECT_KEYS } from '../../src/core/store/shared-writes.ts'
+import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import { ConfigurationError } from '../../src/index.ts'
+import { DOC, sharedWorld } from './shared-world.ts'
 
 const SEEN = { value: 'new', guarantee: 'read-your-writes', possiblyLost: false }
 const ON_REPLICA = { value: undefined, isOnPrimary: false, guarantee: 'read-your-writes' }

@@ -1,8 +1,8 @@
 /** Server `b` was promoted, and the declared primary's address has followed it through a gateway, which then has a fault. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 class ClusterWithGateway extends SimulatedCluster {
   override connect(from: string, address: string) {

@@ -1,11 +1,11 @@
 /** Reads that a promotion overtakes. They run in virtual time, because the history has a deadline. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { wait } from '../../src/core/routing/wait.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { primary } from '../../src/core/routing/primary.ts'
+import { replica } from '../../src/core/routing/replica.ts'
+import { wait } from '../../src/core/routing/wait.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const LOGIN_MS = 4_000
 

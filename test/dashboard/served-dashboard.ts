@@ -4,9 +4,9 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import type { Browser } from 'playwright-core'
-import type * as DashboardModule from '../../src/dashboard/index.js'
-import type { Dashboard, DashboardOptions, ShownDatabase } from '../../src/dashboard/index.js'
-import type { CompiledCli } from '../cli/compiled-cli.js'
+import type * as DashboardModule from '../../src/dashboard/index.ts'
+import type { Dashboard, DashboardOptions, ShownDatabase } from '../../src/dashboard/index.ts'
+import type { CompiledCli } from '../cli/compiled-cli.ts'
 
 export const chromiumPath = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'].find(existsSync)
 export const chromiumMissing =

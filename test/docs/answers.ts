@@ -3,13 +3,13 @@
  * server that has answered. A read on the replica is awaited, because the primary may always serve.
  */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { fencedCache, memoryCacheStore, NotReadyError, stale } from '../../src/index.js'
-import type { ErrorBudget } from '../../src/observe/index.js'
-import { newId, REPLICA, type Servers, WHERE } from '../orm/servers.js'
-import { DRIVERS } from '../rules/table/drivers.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { runGuide } from './two-pools/guide.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { fencedCache, memoryCacheStore, NotReadyError, stale } from '../../src/index.ts'
+import type { ErrorBudget } from '../../src/observe/index.ts'
+import { newId, REPLICA, type Servers, WHERE } from '../orm/servers.ts'
+import { DRIVERS } from '../rules/table/drivers.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { runGuide } from './two-pools/guide.ts'
 
 /** A limit that the paused replica's lag never reaches. */
 const LONG_MS = 600_000

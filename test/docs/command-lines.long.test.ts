@@ -4,10 +4,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { COMMANDS } from '../../src/cli/command-line.js'
-import { CompiledCli } from '../cli/compiled-cli.js'
-import { PROJECT } from './compiled-blocks.js'
-import { HANDWRITTEN_PAGES } from './handwritten-pages.js'
+import { COMMANDS } from '../../src/cli/command-line.ts'
+import { CompiledCli } from '../cli/compiled-cli.ts'
+import { PROJECT } from './compiled-blocks.ts'
+import { HANDWRITTEN_PAGES } from './handwritten-pages.ts'
 
 interface CommandLine {
   readonly where: string

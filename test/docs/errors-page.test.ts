@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { PROJECT } from './compiled-blocks.js'
-import { sourcesIn } from './sources.js'
+import { PROJECT } from './compiled-blocks.ts'
+import { sourcesIn } from './sources.ts'
 
 const textOf = (folder: string) =>
   sourcesIn(folder)

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, sep } from 'node:path'
 import { expect, test } from 'vitest'
-import { PROJECT } from './compiled-blocks.js'
+import { PROJECT } from './compiled-blocks.ts'
 
 const files = ['src', 'proof', 'test', 'scripts'].flatMap(filesIn)
 

@@ -5,8 +5,8 @@ import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { PROJECT } from './compiled-blocks.js'
-import { readDocument } from './document.js'
+import { PROJECT } from './compiled-blocks.ts'
+import { readDocument } from './document.ts'
 
 const VITEST = join(dirname(createRequire(import.meta.url).resolve('vitest/package.json')), 'vitest.mjs')
 const COPIED = ['src', join('test', 'core'), join('test', 'support'), 'package.json', 'tsconfig.json', 'vitest.config.ts']

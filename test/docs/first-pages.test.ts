@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { PROJECT } from './compiled-blocks.js'
+import { PROJECT } from './compiled-blocks.ts'
 
 const read = (path: string) => readFileSync(join(PROJECT, path), 'utf8')
 

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { PROJECT } from './compiled-blocks.js'
+import { PROJECT } from './compiled-blocks.ts'
 
 const MANUAL = ['docs', 'docs/recipes', 'docs/operation', 'docs/advanced', 'docs/reference']
 const OTHER_FOLDERS = ['', 'bench', 'proof', 'examples', 'examples/regions', 'examples/memory-engine']

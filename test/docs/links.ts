@@ -1,7 +1,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { PROJECT } from './compiled-blocks.js'
-import { readDocument } from './document.js'
+import { PROJECT } from './compiled-blocks.ts'
+import { readDocument } from './document.ts'
 
 /** Whether the file and the heading of a link exist. `from` is the linking document, relative to the project. */
 export function leadsSomewhere(from: string, target: string): boolean {

@@ -3,11 +3,11 @@ import express, { type Express } from 'express'
 import knex from 'knex'
 import { CookieJar } from 'tough-cookie'
 import { expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { send } from '../http/fixtures.js'
-import { newId, REPLICA, type Servers, WHERE } from '../orm/servers.js'
-import { DRIVERS } from '../rules/table/drivers.js'
-import { listen, runGuide } from './two-pools/guide.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { send } from '../http/fixtures.ts'
+import { newId, REPLICA, type Servers, WHERE } from '../orm/servers.ts'
+import { DRIVERS } from '../rules/table/drivers.ts'
+import { listen, runGuide } from './two-pools/guide.ts'
 
 /**
  * Resolves to a function that writes and then reads in a new browser, and returns the server of the read.

@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { PROJECT } from './compiled-blocks.js'
-import { leadsSomewhere } from './links.js'
+import { PROJECT } from './compiled-blocks.ts'
+import { leadsSomewhere } from './links.ts'
 
 const isBroken = (address: string) => !leadsSomewhere('README.md', address)
 

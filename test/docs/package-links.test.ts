@@ -2,9 +2,9 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { PROJECT } from './compiled-blocks.js'
-import { readDocument } from './document.js'
-import { leadsSomewhere } from './links.js'
+import { PROJECT } from './compiled-blocks.ts'
+import { readDocument } from './document.ts'
+import { leadsSomewhere } from './links.ts'
 
 const { files } = JSON.parse(readFileSync(join(PROJECT, 'package.json'), 'utf8')) as { readonly files: readonly string[] }
 

@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { CookieJar } from 'tough-cookie'
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { SECRET } from '../support/database.js'
-import { CompiledBlocks, PROJECT } from './compiled-blocks.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { SECRET } from '../support/database.ts'
+import { CompiledBlocks, PROJECT } from './compiled-blocks.ts'
 
 const README = readFileSync(join(PROJECT, 'README.md'), 'utf8')
 const STRATEGIES = readFileSync(join(PROJECT, 'docs/advanced/strategies.md'), 'utf8')

@@ -4,9 +4,9 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { BEYOND_PATIENCE_MS } from '../support/patience.js'
-import { PROJECT } from './compiled-blocks.js'
-import { readDocument } from './document.js'
+import { BEYOND_PATIENCE_MS } from '../support/patience.ts'
+import { PROJECT } from './compiled-blocks.ts'
+import { readDocument } from './document.ts'
 
 const FOLDER = join(PROJECT, 'docs', 'reference')
 

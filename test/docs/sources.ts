@@ -1,7 +1,7 @@
 /** The shipped source files, and the examples in their comments. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type PlacedBlock, PROJECT } from './compiled-blocks.js'
+import { type PlacedBlock, PROJECT } from './compiled-blocks.ts'
 
 export interface Source {
   readonly path: string

@@ -1,12 +1,12 @@
 /** The program of docs/advanced/unread-writes.md, with and without its remedy. */
 import type { Express } from 'express'
 import { expect, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { Browser } from '../examples/browser.js'
-import { REPLICA, useServers } from '../orm/servers.js'
-import { SECRET } from '../support/database.js'
-import { afterChecks } from '../support/replicas.js'
-import { listen, runGuide } from './two-pools/guide.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { Browser } from '../examples/browser.ts'
+import { REPLICA, useServers } from '../orm/servers.ts'
+import { SECRET } from '../support/database.ts'
+import { afterChecks } from '../support/replicas.ts'
+import { listen, runGuide } from './two-pools/guide.ts'
 
 const VISIT = 'INSERT INTO visits VALUES (now())'
 const WITHOUT_REMEDY = { 'db.background.run(': 'db.currentSession.run(' }

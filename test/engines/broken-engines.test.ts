@@ -1,9 +1,9 @@
 /** Proves that the contract can fail. Each engine here is broken in one place, and names the case that must find it. */
 import { describe, expect, test } from 'vitest'
-import { type MemoryLease, MemoryNode, type MemorySpec, memoryEngine } from '../../examples/memory-engine/memory-engine.js'
-import { memoryUnderTest } from '../../examples/memory-engine/memory-under-test.js'
-import { Cluster } from '../../src/core/cluster/cluster.js'
-import type { SendWrite } from '../../src/core/write/writes.js'
+import { type MemoryLease, MemoryNode, type MemorySpec, memoryEngine } from '../../examples/memory-engine/memory-engine.ts'
+import { memoryUnderTest } from '../../examples/memory-engine/memory-under-test.ts'
+import { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { SendWrite } from '../../src/core/write/writes.ts'
 import {
   type Clock,
   type Engine,
@@ -12,9 +12,9 @@ import {
   Position,
   type ReadAnswer,
   systemClock,
-} from '../../src/engine.js'
-import { ENGINE_CONTRACT, runCase } from '../../src/testing/engine-contract/engine-contract.js'
-import type { ContractClient, ContractCluster } from '../../src/testing/index.js'
+} from '../../src/engine.ts'
+import { ENGINE_CONTRACT, runCase } from '../../src/testing/engine-contract/engine-contract.ts'
+import type { ContractClient, ContractCluster } from '../../src/testing/index.ts'
 
 type MemoryEngine = Engine<MemorySpec, MemoryNode>
 type MemoryExecutor = Executor<MemoryLease, MemoryNode>

@@ -1,16 +1,16 @@
 /** While replicas lag or fail, and the primary is full, Tidemark fails and delays nothing that plain pools serve. */
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { QUIET } from '../../proof/parity/way.js'
-import { BadDay, BURST, POOL_SIZE, WRITES } from '../../proof/pressure/bad-day.js'
-import { openDatabase, wrap } from '../../proof/pressure/drivers.js'
-import { CURRENT_REPLICA, Servers } from '../../proof/pressure/servers.js'
-import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.js'
-import { fastest } from '../../src/index.js'
-import { Link } from '../../src/testing/network/link.js'
-import { portOf, SECRET, withPort } from '../support/database.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { until } from '../support/until.js'
+import { QUIET } from '../../proof/parity/way.ts'
+import { BadDay, BURST, POOL_SIZE, WRITES } from '../../proof/pressure/bad-day.ts'
+import { openDatabase, wrap } from '../../proof/pressure/drivers.ts'
+import { CURRENT_REPLICA, Servers } from '../../proof/pressure/servers.ts'
+import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.ts'
+import { fastest } from '../../src/index.ts'
+import { Link } from '../../src/testing/network/link.ts'
+import { portOf, SECRET, withPort } from '../support/database.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { until } from '../support/until.ts'
 
 const MAX_CONNECTIONS = 48
 const READ_POOL_SIZE = 60

@@ -3,10 +3,10 @@ import * as fc from 'fast-check'
 import mysql from 'mysql2'
 import pg from 'pg'
 import { expect, test } from 'vitest'
-import { play, REFUSED, SCRIPT_SCHEMA, scriptsOf } from '../../proof/parity/scripts.js'
-import { describeEachEngine, type Servers } from '../orm/servers.js'
-import { IS_NIGHTLY } from '../support/nightly.js'
-import { inCheckout, openOn, startRequests } from '../support/scripts.js'
+import { play, REFUSED, SCRIPT_SCHEMA, scriptsOf } from '../../proof/parity/scripts.ts'
+import { describeEachEngine, type Servers } from '../orm/servers.ts'
+import { IS_NIGHTLY } from '../support/nightly.ts'
+import { inCheckout, openOn, startRequests } from '../support/scripts.ts'
 
 const SCRIPTS = IS_NIGHTLY ? 200 : 25
 

@@ -6,17 +6,17 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { BARE, DIMENSIONS, ENVIRONMENTS, type Environment, nameOf } from '../../proof/environments/environments.js'
-import { Network } from '../../proof/environments/network.js'
-import { whyMissing, withPostgres } from '../../proof/environments/programs.js'
-import { type Application, startApplication } from '../../proof/environments/start-application.js'
-import type { Shop } from '../../proof/parity/shop.js'
-import { DEFAULTS } from '../../src/engines/sql/config.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { INSTALL_TIMEOUT_MS } from '../examples/install-example.js'
-import { compiledTree } from '../support/compiled-tree.js'
-import { describeFlavor } from '../support/mysql-flavors.js'
-import { IS_NIGHTLY } from '../support/nightly.js'
+import { BARE, DIMENSIONS, ENVIRONMENTS, type Environment, nameOf } from '../../proof/environments/environments.ts'
+import { Network } from '../../proof/environments/network.ts'
+import { whyMissing, withPostgres } from '../../proof/environments/programs.ts'
+import { type Application, startApplication } from '../../proof/environments/start-application.ts'
+import type { Shop } from '../../proof/parity/shop.ts'
+import { DEFAULTS } from '../../src/engines/sql/config.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { INSTALL_TIMEOUT_MS } from '../examples/install-example.ts'
+import { compiledTree } from '../support/compiled-tree.ts'
+import { describeFlavor } from '../support/mysql-flavors.ts'
+import { IS_NIGHTLY } from '../support/nightly.ts'
 
 const TROUBLE_MS = DEFAULTS.connectTimeoutMs + 1_000
 /** These only end a test that hangs. */

@@ -1,8 +1,8 @@
 import { describe, vi } from 'vitest'
-import { testEngine } from '../../src/testing/index.js'
-import { ONLY_APPLICABLE } from '../support/applicable.js'
-import { pgBouncerMissing } from '../support/pgbouncer.js'
-import { pooledUnderTest } from './postgres-under-test.js'
+import { testEngine } from '../../src/testing/index.ts'
+import { ONLY_APPLICABLE } from '../support/applicable.ts'
+import { pgBouncerMissing } from '../support/pgbouncer.ts'
+import { pooledUnderTest } from './postgres-under-test.ts'
 
 if (pgBouncerMissing !== undefined) console.warn(`test/engines/pgbouncer.long.test.ts: ${pgBouncerMissing}`)
 

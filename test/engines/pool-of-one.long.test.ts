@@ -1,10 +1,10 @@
 /** Serverless functions and test suites use a pool of one connection. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres } from '../../src/engines/postgres/index.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { SECRET } from '../support/database.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres } from '../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { SECRET } from '../support/database.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
 
 async function openPostgres(config) {
   const db = await onPostgres({ ...config, pool: { max: 1 } })

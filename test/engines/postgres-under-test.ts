@@ -2,28 +2,28 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import pg from 'pg'
-import type { Executor } from '../../src/core/database/executor.js'
-import { systemClock } from '../../src/core/support/clock.js'
-import type { PostgresNodeSpec } from '../../src/engines/postgres/config.js'
-import type { Lease } from '../../src/engines/postgres/connections/application/lease.js'
-import type { PostgresNode } from '../../src/engines/postgres/connections/postgres-node.js'
-import { nodeSpecs } from '../../src/engines/postgres/node-specs.js'
-import { postgresEngine } from '../../src/engines/postgres/postgres-engine.js'
-import { Statements } from '../../src/engines/postgres/send/statements.js'
-import { CatalogClassifier } from '../../src/engines/postgres/statement/catalog-classifier.js'
-import { loadParser } from '../../src/engines/postgres/statement/index.js'
-import { Opening } from '../../src/engines/sql/send/opening.js'
+import type { Executor } from '../../src/core/database/executor.ts'
+import { systemClock } from '../../src/core/support/clock.ts'
+import type { PostgresNodeSpec } from '../../src/engines/postgres/config.ts'
+import type { Lease } from '../../src/engines/postgres/connections/application/lease.ts'
+import type { PostgresNode } from '../../src/engines/postgres/connections/postgres-node.ts'
+import { nodeSpecs } from '../../src/engines/postgres/node-specs.ts'
+import { postgresEngine } from '../../src/engines/postgres/postgres-engine.ts'
+import { Statements } from '../../src/engines/postgres/send/statements.ts'
+import { CatalogClassifier } from '../../src/engines/postgres/statement/catalog-classifier.ts'
+import { loadParser } from '../../src/engines/postgres/statement/index.ts'
+import { Opening } from '../../src/engines/sql/send/opening.ts'
 import {
   type Cluster,
   type ContractClient,
   type ContractCluster,
   type EngineUnderTest,
   startCluster,
-} from '../../src/testing/index.js'
-import { portOf, until, withPort } from '../support/database.js'
-import { type PgBouncer, startPgBouncer } from '../support/pgbouncer.js'
-import { promoteBesidePrimary } from '../support/promotion.js'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
+} from '../../src/testing/index.ts'
+import { portOf, until, withPort } from '../support/database.ts'
+import { type PgBouncer, startPgBouncer } from '../support/pgbouncer.ts'
+import { promoteBesidePrimary } from '../support/promotion.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
 
 const run = promisify(execFile)
 const HELD_BACK_MS = 3_600_000

@@ -1,6 +1,6 @@
 import { afterAll, describe, test, vi } from 'vitest'
-import { testEngine } from '../../src/testing/index.js'
-import { postgresUnderTest } from './postgres-under-test.js'
+import { testEngine } from '../../src/testing/index.ts'
+import { postgresUnderTest } from './postgres-under-test.ts'
 
 // Some of them start a cluster of their own.
 vi.setConfig({ testTimeout: 120_000 })

@@ -5,13 +5,13 @@
  * PgBouncer in front of each server, which leaves MySQL out.
  */
 import { beforeAll, describe, test } from 'vitest'
-import { compare } from '../../proof/pressure/compare.js'
-import { Servers } from '../../proof/pressure/servers.js'
-import type { Engine } from '../../proof/pressure/stack.js'
-import { FULL_TABLE, SHORT_TABLE } from '../../proof/pressure/table.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { IS_NIGHTLY } from '../support/nightly.js'
-import { PATIENCE_MS } from '../support/patience.js'
+import { compare } from '../../proof/pressure/compare.ts'
+import { Servers } from '../../proof/pressure/servers.ts'
+import type { Engine } from '../../proof/pressure/stack.ts'
+import { FULL_TABLE, SHORT_TABLE } from '../../proof/pressure/table.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { IS_NIGHTLY } from '../support/nightly.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
 
 const { TIDEMARK_PRESSURE_SCALE, TIDEMARK_PRESSURE_POOLER } = process.env
 const scale = Number(TIDEMARK_PRESSURE_SCALE || 1)

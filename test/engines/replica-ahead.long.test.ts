@@ -1,13 +1,13 @@
 /** The cases that `test/rules/replica-ahead.long.test.ts` has no cell for. */
 import { describe, expect, test } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres } from '../../src/engines/postgres/index.js'
-import { startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { holdCommits, showOnReplicaOnly } from '../support/held-commits.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { afterChecks } from '../support/replicas.js'
-import { until } from '../support/until.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres } from '../../src/engines/postgres/index.ts'
+import { startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { holdCommits, showOnReplicaOnly } from '../support/held-commits.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { afterChecks } from '../support/replicas.ts'
+import { until } from '../support/until.ts'
 
 const OPTIONS = { pollTimeoutMs: PATIENCE_MS, logger: { warn() {} } }
 const READ = 'SELECT id FROM notes'

@@ -1,11 +1,11 @@
 /** For tests of simulated regions that take writes. */
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { Simulation } from '../../proof/simulated/simulation.js'
-import { Subscription } from '../../proof/simulated/subscription.js'
-import { SECRET } from '../core/fixtures.js'
-import { passTime } from './simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { Simulation } from '../../proof/simulated/simulation.ts'
+import { Subscription } from '../../proof/simulated/subscription.ts'
+import { SECRET } from '../core/fixtures.ts'
+import { passTime } from './simulated-world.ts'
 
 interface RegionsOptions {
   /** See {@link Subscription}. Default true. */

@@ -1,14 +1,14 @@
 /** The simulated engine, for the engine contract: virtual time runs by itself from the start of the cluster to its end. */
 
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import type { SimulatedLease } from '../../proof/simulated/connection-pool.js'
-import { simulatedEngine } from '../../proof/simulated/simulated-engine.js'
-import type { SimulatedNode, SimulatedNodeSpec } from '../../proof/simulated/simulated-node.js'
-import { readKeys, writeValues } from '../../proof/simulated/simulated-session.js'
-import { Simulation } from '../../proof/simulated/simulation.js'
-import type { Executor } from '../../src/core/database/executor.js'
-import type { Session } from '../../src/core/session/session.js'
-import type { ContractClient, ContractCluster, EngineUnderTest } from '../../src/testing/index.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import type { SimulatedLease } from '../../proof/simulated/connection-pool.ts'
+import { simulatedEngine } from '../../proof/simulated/simulated-engine.ts'
+import type { SimulatedNode, SimulatedNodeSpec } from '../../proof/simulated/simulated-node.ts'
+import { readKeys, writeValues } from '../../proof/simulated/simulated-session.ts'
+import { Simulation } from '../../proof/simulated/simulation.ts'
+import type { Executor } from '../../src/core/database/executor.ts'
+import type { Session } from '../../src/core/session/session.ts'
+import type { ContractClient, ContractCluster, EngineUnderTest } from '../../src/testing/index.ts'
 
 const FROM = 'router'
 const TICK_MS = 10

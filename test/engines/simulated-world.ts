@@ -1,10 +1,10 @@
 /** For tests of simulated servers: a world, and clients that ask its servers directly. */
-import type { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import type { Connection } from '../../proof/simulated/connection.js'
-import type { Row } from '../../proof/simulated/protocol.js'
-import type { SimulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { Simulation } from '../../proof/simulated/simulation.js'
+import type { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import type { Connection } from '../../proof/simulated/connection.ts'
+import type { Row } from '../../proof/simulated/protocol.ts'
+import type { SimulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { Simulation } from '../../proof/simulated/simulation.ts'
 
 const LONG_MS = 60_000
 

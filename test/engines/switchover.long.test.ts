@@ -1,13 +1,13 @@
 /** The option `failoverWaitMs` on real servers. `test/patroni` has PostgreSQL's switchover. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres } from '../../src/engines/postgres/index.js'
-import { startProxy } from '../../src/proxy/in-process.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { configOf, until } from '../support/database.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { ORDERS, type OrdersDb, PATIENT_MS, PacedOrders } from '../support/paced-orders.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres } from '../../src/engines/postgres/index.ts'
+import { startProxy } from '../../src/proxy/in-process.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { configOf, until } from '../support/database.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { ORDERS, type OrdersDb, PATIENT_MS, PacedOrders } from '../support/paced-orders.ts'
 
 const PATIENT = { failoverWaitMs: PATIENT_MS }
 

@@ -6,18 +6,18 @@
  */
 import { setImmediate as tick } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { Random } from '../../proof/random.js'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
+import { Random } from '../../proof/random.ts'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
 import {
   tidemark as onPostgres,
   type PostgresSession,
   type QueryOptions,
   type Tidemark,
-} from '../../src/engines/postgres/index.js'
-import { replica } from '../../src/index.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { configOf } from '../support/database.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+} from '../../src/engines/postgres/index.ts'
+import { replica } from '../../src/index.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { configOf } from '../support/database.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
 
 const POOL_SIZE = 3
 const SEEDS = 12

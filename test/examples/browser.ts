@@ -1,4 +1,4 @@
-import { isLastingLine } from '../http/fixtures.js'
+import { isLastingLine } from '../http/fixtures.ts'
 
 /** As much of a browser as the examples need: a cookie jar, and forms that are followed by what they redirect to. */
 export class Browser {

@@ -9,12 +9,12 @@ import loginStore from 'connect-pg-simple'
 import express from 'express'
 import login from 'express-session'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { createApp } from '../../examples/express-session.js'
-import { readYourWrites } from '../../src/http/express.js'
-import type { Events } from '../../src/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { configOf, openWaiting, SECRET, until } from '../support/database.js'
-import { Browser } from './browser.js'
+import { createApp } from '../../examples/express-session.ts'
+import { readYourWrites } from '../../src/http/express.ts'
+import type { Events } from '../../src/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { configOf, openWaiting, SECRET, until } from '../support/database.ts'
+import { Browser } from './browser.ts'
 
 interface Page {
   readonly user: string | null

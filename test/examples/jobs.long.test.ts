@@ -6,10 +6,10 @@ import pg from 'pg'
 import { PgBoss, type Job as QueuedJob } from 'pg-boss'
 import { startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { tidemark } from '../../src/engines/postgres/index.js'
-import { readYourWrites } from '../../src/http/express.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { SECRET } from '../support/database.js'
+import { tidemark } from '../../src/engines/postgres/index.ts'
+import { readYourWrites } from '../../src/http/express.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { SECRET } from '../support/database.ts'
 
 interface Job {
   readonly id: number

@@ -1,9 +1,9 @@
 /** The example with two services and a queue, on replicas that are behind. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { start } from '../../examples/services.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { configOf, until } from '../support/database.js'
-import { Browser } from './browser.js'
+import { start } from '../../examples/services.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { configOf, until } from '../support/database.ts'
+import { Browser } from './browser.ts'
 
 let cluster: Cluster
 let app: Awaited<ReturnType<typeof start>>

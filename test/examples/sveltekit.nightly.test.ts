@@ -4,10 +4,10 @@ import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { SECRET, until } from '../support/database.js'
-import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from './install-example.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { SECRET, until } from '../support/database.ts'
+import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from './install-example.ts'
 
 let example: InstalledExample
 let cluster: Cluster

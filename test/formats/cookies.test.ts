@@ -1,10 +1,10 @@
 /** Browsers keep cookies for 400 days. These jars were filled by the named commits. */
 import { describe, expect, test } from 'vitest'
-import { systemClock } from '../../src/core/support/clock.js'
-import type { History } from '../../src/core/token/history.js'
-import { tokenExchange } from '../../src/http/exchange.js'
-import { TestDatabase } from '../http/fixtures.js'
-import { at, ISSUED_AT, SECRET, stored } from './stored.js'
+import { systemClock } from '../../src/core/support/clock.ts'
+import type { History } from '../../src/core/token/history.ts'
+import { tokenExchange } from '../../src/http/exchange.ts'
+import { TestDatabase } from '../http/fixtures.ts'
+import { at, ISSUED_AT, SECRET, stored } from './stored.ts'
 
 type Jar = readonly { readonly pair: string; readonly expiresAt: number }[]
 

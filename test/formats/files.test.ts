@@ -1,11 +1,11 @@
 /** Files of earlier releases. The proxy's files are written by people, so each expected result is that of the commit's parser. */
 import { Readable } from 'node:stream'
 import { expect, test } from 'vitest'
-import { parseServersFile } from '../../src/cli/proxy/servers-file.js'
-import { parseUsersFile } from '../../src/proxy/frontend/users-file.js'
-import { checkHistory } from '../../src/testing/history/check-history.js'
-import { readHistory } from '../../src/testing/history/read-history.js'
-import { stored } from './stored.js'
+import { parseServersFile } from '../../src/cli/proxy/servers-file.ts'
+import { parseUsersFile } from '../../src/proxy/frontend/users-file.ts'
+import { checkHistory } from '../../src/testing/history/check-history.ts'
+import { readHistory } from '../../src/testing/history/read-history.ts'
+import { stored } from './stored.ts'
 
 test('1137b43: a history has the same counts and the same violation', async () => {
   const report = await checkHistory(readHistory(Readable.from([stored('history-1137b43.jsonl')])))

@@ -1,19 +1,19 @@
 /** What earlier releases have left in a PostgreSQL database. */
 
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { OperatorLog } from '../../src/core/events/operator-log.js'
-import { Position } from '../../src/core/position/position.js'
-import { keyOfObject } from '../../src/core/store/shared-writes.js'
-import { systemClock } from '../../src/core/support/clock.js'
-import { regionTable } from '../../src/engines/postgres/regions/region-table.js'
-import { parseStored, STORED } from '../../src/engines/postgres/server/decisions.js'
-import { markTable } from '../../src/engines/postgres/tables/mark-table.js'
-import { type PrimaryQuery, postgresTokenStore } from '../../src/engines/postgres/tables/postgres-token-store.js'
-import { markRow } from '../../src/engines/sql/tables/mark-row.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openWaiting } from '../support/database.js'
-import { inside } from '../support/inside.js'
-import { at, stored } from './stored.js'
+import { OperatorLog } from '../../src/core/events/operator-log.ts'
+import { Position } from '../../src/core/position/position.ts'
+import { keyOfObject } from '../../src/core/store/shared-writes.ts'
+import { systemClock } from '../../src/core/support/clock.ts'
+import { regionTable } from '../../src/engines/postgres/regions/region-table.ts'
+import { parseStored, STORED } from '../../src/engines/postgres/server/decisions.ts'
+import { markTable } from '../../src/engines/postgres/tables/mark-table.ts'
+import { type PrimaryQuery, postgresTokenStore } from '../../src/engines/postgres/tables/postgres-token-store.ts'
+import { markRow } from '../../src/engines/sql/tables/mark-row.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openWaiting } from '../support/database.ts'
+import { inside } from '../support/inside.ts'
+import { at, stored } from './stored.ts'
 
 let cluster: Cluster
 

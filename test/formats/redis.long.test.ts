@@ -1,9 +1,9 @@
 /** What earlier releases have left in Redis. */
 import { Redis } from 'ioredis'
 import { expect, onTestFinished, test } from 'vitest'
-import { redisCacheStore, redisTokenStore } from '../../src/stores/redis/index.js'
-import { redisMissing, startRedis } from '../support/redis-server.js'
-import { at, stored } from './stored.js'
+import { redisCacheStore, redisTokenStore } from '../../src/stores/redis/index.ts'
+import { redisMissing, startRedis } from '../support/redis-server.ts'
+import { at, stored } from './stored.ts'
 
 test.skipIf(redisMissing !== undefined)('1137b43: the keys of both stores are read and written', async () => {
   const server = await startRedis()

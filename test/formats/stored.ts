@@ -6,7 +6,7 @@
  * position names the running server.
  */
 import { readFileSync } from 'node:fs'
-import { Position } from '../../src/core/position/position.js'
+import { Position } from '../../src/core/position/position.ts'
 
 /** The secret and the time with which the tokens and cookies were issued. */
 export const SECRET = 'a secret for tests only'

@@ -1,10 +1,10 @@
 /** Tokens that the named commits have issued. Never change their texts. */
 import { expect, test } from 'vitest'
-import { MAX_OFFSET, Position } from '../../src/core/position/position.js'
-import { systemClock } from '../../src/core/support/clock.js'
-import { TokenCodec } from '../../src/core/token/codec.js'
-import { EMPTY_HISTORY, type History } from '../../src/core/token/history.js'
-import { at, ISSUED_AT, SECRET } from './stored.js'
+import { MAX_OFFSET, Position } from '../../src/core/position/position.ts'
+import { systemClock } from '../../src/core/support/clock.ts'
+import { TokenCodec } from '../../src/core/token/codec.ts'
+import { EMPTY_HISTORY, type History } from '../../src/core/token/history.ts'
+import { at, ISSUED_AT, SECRET } from './stored.ts'
 
 const TEN_YEARS_MS = 10 * 365 * 86_400_000
 const codec = new TokenCodec({ secret: SECRET, clock: { ...systemClock, wallNow: () => ISSUED_AT + TEN_YEARS_MS } })

@@ -9,14 +9,14 @@ import Fastify from 'fastify'
 import { Hono } from 'hono'
 import Koa from 'koa'
 import { afterEach, describe, expect, test } from 'vitest'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
-import * as onExpress from '../../src/http/express.js'
-import * as onFastify from '../../src/http/fastify.js'
-import * as onHono from '../../src/http/hono.js'
-import * as onKoa from '../../src/http/koa.js'
-import * as onNode from '../../src/http/node.js'
-import { cookieOf, send, TestDatabase } from './fixtures.js'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
+import * as onExpress from '../../src/http/express.ts'
+import * as onFastify from '../../src/http/fastify.ts'
+import * as onHono from '../../src/http/hono.ts'
+import * as onKoa from '../../src/http/koa.ts'
+import * as onNode from '../../src/http/node.ts'
+import { cookieOf, send, TestDatabase } from './fixtures.ts'
 
 const servers: Server[] = []
 afterEach(() => {
@@ -251,7 +251,7 @@ test.each([
 })
 
 test('hono: an error handler of the application that answers NotReadyError otherwise has its way', async () => {
-  const { NotReadyError } = await import('../../src/core/routing/degrade.js')
+  const { NotReadyError } = await import('../../src/core/routing/degrade.ts')
   const app = new Hono().use(onHono.readYourWrites(new TestDatabase()))
   app.get('/', () => {
     throw new NotReadyError(10)

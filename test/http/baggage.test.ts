@@ -6,9 +6,9 @@ import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-ho
 import { W3CBaggagePropagator } from '@opentelemetry/core'
 import { UndiciInstrumentation } from '@opentelemetry/instrumentation-undici'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { tokenBaggage } from '../../src/http/client/baggage.js'
-import { readYourWrites } from '../../src/http/node.js'
-import { type Described, TestDatabase } from './fixtures.js'
+import { tokenBaggage } from '../../src/http/client/baggage.ts'
+import { readYourWrites } from '../../src/http/node.ts'
+import { type Described, TestDatabase } from './fixtures.ts'
 
 const instrumentation = new UndiciInstrumentation()
 const [here, there] = [new TestDatabase(), new TestDatabase()]

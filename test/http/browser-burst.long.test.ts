@@ -3,10 +3,10 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
-import { compiledTree } from '../support/compiled-tree.js'
-import { nginxMissing, startNginx } from '../support/nginx.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.ts'
+import { compiledTree } from '../support/compiled-tree.ts'
+import { nginxMissing, startNginx } from '../support/nginx.ts'
 
 const PROCESSES = 4
 const WRITES = 300

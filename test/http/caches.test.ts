@@ -3,11 +3,11 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import express from 'express'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { Position } from '../../src/core/position/position.js'
-import { readYourWrites } from '../../src/http/express.js'
-import { withoutSharedCaches } from '../../src/http/response/cache-control.js'
-import { type HaProxy, haproxyMissing, startHttpCache } from '../support/haproxy.js'
-import { type HttpResponse, Jar, send, TestDatabase } from './fixtures.js'
+import { Position } from '../../src/core/position/position.ts'
+import { readYourWrites } from '../../src/http/express.ts'
+import { withoutSharedCaches } from '../../src/http/response/cache-control.ts'
+import { type HaProxy, haproxyMissing, startHttpCache } from '../support/haproxy.ts'
+import { type HttpResponse, Jar, send, TestDatabase } from './fixtures.ts'
 
 const db = new TestDatabase()
 let server: Server

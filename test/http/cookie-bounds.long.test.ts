@@ -1,13 +1,13 @@
 /** The arguments of `expired-cookies.ts` and `bursts.ts`, with a fleet of processes and a browser whose cookies expire. */
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { Position } from '../../src/core/position/position.js'
-import { systemClock } from '../../src/core/support/clock.js'
-import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
-import { scopeIds } from '../../src/core/token/scope.js'
-import { MAX_CONCURRENT_READS, MAX_CONCURRENT_TOKENS } from '../../src/http/cookies/bursts.js'
-import { tokenExchange } from '../../src/http/exchange.js'
-import { cookieOf, isLastingLine, SECRET, TestDatabase } from './fixtures.js'
+import { Position } from '../../src/core/position/position.ts'
+import { systemClock } from '../../src/core/support/clock.ts'
+import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
+import { scopeIds } from '../../src/core/token/scope.ts'
+import { MAX_CONCURRENT_READS, MAX_CONCURRENT_TOKENS } from '../../src/http/cookies/bursts.ts'
+import { tokenExchange } from '../../src/http/exchange.ts'
+import { cookieOf, isLastingLine, SECRET, TestDatabase } from './fixtures.ts'
 
 const at = (lsn: number) => Position.at('7000000000000000001/1', BigInt(lsn))
 const NGINX_REQUEST_BYTES = 8_192

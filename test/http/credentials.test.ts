@@ -1,11 +1,11 @@
 /** A client with credentials and without a token begins uncertain. */
 import { Hono } from 'hono'
 import { expect, test } from 'vitest'
-import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
-import { readYourWrites } from '../../src/http/hono.js'
-import type { HeaderReader } from '../../src/http/protocol/headers.js'
-import { LOGINS, NO_LOGINS } from './credential-names.js'
-import { TestDatabase } from './fixtures.js'
+import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.ts'
+import { readYourWrites } from '../../src/http/hono.ts'
+import type { HeaderReader } from '../../src/http/protocol/headers.ts'
+import { LOGINS, NO_LOGINS } from './credential-names.ts'
+import { TestDatabase } from './fixtures.ts'
 
 const db = new TestDatabase()
 const counts = (headers: HeaderReader, query = '', options: ExchangeOptions = {}) =>

@@ -1,15 +1,15 @@
 /** The exchange by itself, on the Fetch API's `Headers`; frameworks.test.ts has it on the wire. */
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { Position } from '../../src/core/position/position.js'
-import { systemClock } from '../../src/core/support/clock.js'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { TokenCodec } from '../../src/core/token/codec.js'
-import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
-import { TokenSet } from '../../src/http/client/token-set.js'
-import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
-import { MAX_TOKENS } from '../../src/http/protocol/carrier.js'
-import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './fixtures.js'
+import { Position } from '../../src/core/position/position.ts'
+import { systemClock } from '../../src/core/support/clock.ts'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { TokenCodec } from '../../src/core/token/codec.ts'
+import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
+import { TokenSet } from '../../src/http/client/token-set.ts'
+import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.ts'
+import { MAX_TOKENS } from '../../src/http/protocol/carrier.ts'
+import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './fixtures.ts'
 
 const at = (offset: number, timeline = '7000000000000000001/1') => Position.at(timeline, BigInt(offset))
 const written = (position: Position): History => ({ ...EMPTY_HISTORY, writes: position })

@@ -4,14 +4,14 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { dirname, resolve } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
-import { Position } from '../../src/core/position/position.js'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { EMPTY_HISTORY } from '../../src/core/token/history.js'
-import { TokenSet, type TokenStorage } from '../../src/http/client/token-set.js'
-import { withConsistency } from '../../src/http/fetch.js'
-import { readYourWrites } from '../../src/http/node.js'
-import { MAX_TOKENS } from '../../src/http/protocol/carrier.js'
-import { type Described, TestDatabase } from './fixtures.js'
+import { Position } from '../../src/core/position/position.ts'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { EMPTY_HISTORY } from '../../src/core/token/history.ts'
+import { TokenSet, type TokenStorage } from '../../src/http/client/token-set.ts'
+import { withConsistency } from '../../src/http/fetch.ts'
+import { readYourWrites } from '../../src/http/node.ts'
+import { MAX_TOKENS } from '../../src/http/protocol/carrier.ts'
+import { type Described, TestDatabase } from './fixtures.ts'
 
 const closing: (() => void)[] = []
 afterEach(() => {
@@ -175,8 +175,8 @@ test('nothing that a browser would have to load is a Node module or a package', 
     const source = readFileSync(file, 'utf8')
     for (const [, typeOnly, specifier] of source.matchAll(/^(?:import|export)\s+(type\s)?[^'"]*?from\s+'([^']+)'/gm)) {
       if (typeOnly !== undefined) continue
-      expect(specifier, `imported by ${file}`).toMatch(/^\.\.?\/.*\.js$/)
-      files.add(resolve(dirname(file), specifier!.replace(/\.js$/, '.ts')))
+      expect(specifier, `imported by ${file}`).toMatch(/^\.\.?\/.*\.ts$/)
+      files.add(resolve(dirname(file), specifier!))
     }
     expect(source, file).not.toMatch(/\b(Buffer|process|require)\b[.(]|import\(|^import '/m)
   }

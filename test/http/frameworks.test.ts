@@ -1,12 +1,12 @@
 /** What every adapter must do, on the wire: each framework's own server, real sockets, raw headers. */
 import { request } from 'node:http'
 import { afterEach, describe, expect, test } from 'vitest'
-import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import type { ExchangeOptions } from '../../src/http/exchange.js'
-import { until } from '../support/until.js'
-import type { RunningApp } from './apps/app.js'
-import { APPS } from './apps/index.js'
-import { cookieOf, type HttpResponse, Jar, OneSlotJar, send, TestDatabase, warningsDuring } from './fixtures.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import type { ExchangeOptions } from '../../src/http/exchange.ts'
+import { until } from '../support/until.ts'
+import type { RunningApp } from './apps/app.ts'
+import { APPS } from './apps/index.ts'
+import { cookieOf, type HttpResponse, Jar, OneSlotJar, send, TestDatabase, warningsDuring } from './fixtures.ts'
 
 describe.each(APPS)('%s', (name, start) => {
   const apps: RunningApp[] = []

@@ -8,12 +8,12 @@ import express from 'express'
 import fastify from 'fastify'
 import { Hono } from 'hono'
 import { expect, onTestFinished, test } from 'vitest'
-import { readYourWrites as forExpress } from '../../src/http/express.js'
-import { readYourWrites as forFastify } from '../../src/http/fastify.js'
-import { readYourWrites as forHono } from '../../src/http/hono.js'
-import { tokenExchange } from '../../src/http/index.js'
-import { ConfigurationError, memoryTokenStore, type TokenStore } from '../../src/index.js'
-import { TestDatabase } from './fixtures.js'
+import { readYourWrites as forExpress } from '../../src/http/express.ts'
+import { readYourWrites as forFastify } from '../../src/http/fastify.ts'
+import { readYourWrites as forHono } from '../../src/http/hono.ts'
+import { tokenExchange } from '../../src/http/index.ts'
+import { ConfigurationError, memoryTokenStore, type TokenStore } from '../../src/index.ts'
+import { TestDatabase } from './fixtures.ts'
 
 const POST = { method: 'POST' }
 

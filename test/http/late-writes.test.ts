@@ -3,13 +3,13 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { connect, createServer as createHttp2Server } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { afterEach, describe, expect, test } from 'vitest'
-import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import { EMPTY_HISTORY } from '../../src/core/token/history.js'
-import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
-import { readYourWrites } from '../../src/http/node.js'
-import { until } from '../support/until.js'
-import { closing, listening, pause, running } from './apps/app.js'
-import { cookieOf, gate, isLastingLine, Jar, send, TestDatabase, warningsDuring } from './fixtures.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import { EMPTY_HISTORY } from '../../src/core/token/history.ts'
+import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.ts'
+import { readYourWrites } from '../../src/http/node.ts'
+import { until } from '../support/until.ts'
+import { closing, listening, pause, running } from './apps/app.ts'
+import { cookieOf, gate, isLastingLine, Jar, send, TestDatabase, warningsDuring } from './fixtures.ts'
 
 const closers: (() => unknown)[] = []
 afterEach(async () => {

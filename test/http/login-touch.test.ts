@@ -4,9 +4,9 @@ import type { AddressInfo } from 'node:net'
 import express from 'express'
 import login from 'express-session'
 import { expect, onTestFinished, test } from 'vitest'
-import { waitsWith } from '../../src/core/commit-wait/commit-wait.js'
-import { readYourWrites } from '../../src/http/express.js'
-import { TestDatabase } from './fixtures.js'
+import { waitsWith } from '../../src/core/commit-wait/commit-wait.ts'
+import { readYourWrites } from '../../src/http/express.ts'
+import { TestDatabase } from './fixtures.ts'
 
 async function start(options: Partial<login.SessionOptions> = {}) {
   const db = new TestDatabase()

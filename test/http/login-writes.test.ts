@@ -8,11 +8,11 @@ import loginStore from 'connect-pg-simple'
 import express from 'express'
 import login from 'express-session'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { readYourWrites } from '../../src/http/express.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
-import { Jar, send } from './fixtures.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { readYourWrites } from '../../src/http/express.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openDatabase } from '../support/database.ts'
+import { Jar, send } from './fixtures.ts'
 
 declare module 'express-session' {
   interface SessionData {

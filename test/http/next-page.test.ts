@@ -1,10 +1,10 @@
 /** Flows whose next page must show a row, although no token of that page's user has its position. A floor covers each. */
 import { describe, expect, test } from 'vitest'
-import { readToken } from '../../src/http/protocol/carrier.js'
-import { memoryTokenStore } from '../../src/index.js'
-import { isLastingLine } from './fixtures.js'
-import { CLIENTS, findOrder, newShop, type Work } from './shop.js'
-import { PUBLIC, type VisitorOptions } from './visitor.js'
+import { readToken } from '../../src/http/protocol/carrier.ts'
+import { memoryTokenStore } from '../../src/index.ts'
+import { isLastingLine } from './fixtures.ts'
+import { CLIENTS, findOrder, newShop, type Work } from './shop.ts'
+import { PUBLIC, type VisitorOptions } from './visitor.ts'
 
 type Shop = Awaited<ReturnType<typeof newShop>>
 

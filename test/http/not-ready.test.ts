@@ -1,7 +1,7 @@
 /** Which errors become a 503. `test/rules/session-cache.long.test.ts` has the wrappers of real ORMs. */
 import { expect, test } from 'vitest'
-import { retryLater } from '../../src/http/frameworks/retry-later.js'
-import { NotReadyError } from '../../src/index.js'
+import { retryLater } from '../../src/http/frameworks/retry-later.ts'
+import { NotReadyError } from '../../src/index.ts'
 
 const wrap = (cause: unknown) => new Error('failed', { cause })
 

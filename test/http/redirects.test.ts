@@ -1,10 +1,10 @@
 /** What the page behind a redirect sees, on simulated servers. The primary is `a`, and its replica lacks the order. */
 import { describe, expect, test } from 'vitest'
-import { readToken } from '../../src/http/protocol/carrier.js'
-import { notReady, primary, replica } from '../../src/index.js'
-import { twoRegions } from '../engines/simulated-regions.js'
-import { CLIENTS, findOrder, newShop, type Work } from './shop.js'
-import { PUBLIC, Visitor, type VisitorOptions } from './visitor.js'
+import { readToken } from '../../src/http/protocol/carrier.ts'
+import { notReady, primary, replica } from '../../src/index.ts'
+import { twoRegions } from '../engines/simulated-regions.ts'
+import { CLIENTS, findOrder, newShop, type Work } from './shop.ts'
+import { PUBLIC, Visitor, type VisitorOptions } from './visitor.ts'
 
 test.each([301, 302, 303, 307, 308])('the page behind a %i sees what the POST has found', async status => {
   const { submit, page } = await newShop()

@@ -2,12 +2,12 @@
 import { createServer } from 'node:http'
 import express from 'express'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { readYourWrites } from '../../src/http/express.js'
-import { memoryTokenStore } from '../../src/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, warm } from '../support/database.js'
-import { closing, listening, running } from './apps/app.js'
-import { Jar, send } from './fixtures.js'
+import { readYourWrites } from '../../src/http/express.ts'
+import { memoryTokenStore } from '../../src/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openDatabase, warm } from '../support/database.ts'
+import { closing, listening, running } from './apps/app.ts'
+import { Jar, send } from './fixtures.ts'
 
 let cluster: Cluster
 beforeAll(async () => {

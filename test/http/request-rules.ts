@@ -3,8 +3,8 @@
  * takes its `user` from the header `x-user`. The table is `rule_notes (id int)`.
  */
 import { beforeAll, expect, test } from 'vitest'
-import { withConsistency } from '../../src/http/fetch.js'
-import { CookieJar } from '../../src/verify/paths/cookie-jar.js'
+import { withConsistency } from '../../src/http/fetch.ts'
+import { CookieJar } from '../../src/verify/paths/cookie-jar.ts'
 
 export interface Stage {
   /** The URL of the route. */

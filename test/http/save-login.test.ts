@@ -4,9 +4,9 @@ import type { AddressInfo } from 'node:net'
 import express from 'express'
 import login from 'express-session'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import type { Position } from '../../src/core/position/position.js'
-import { readYourWrites } from '../../src/http/express.js'
-import { Jar, send, TestDatabase, warningsDuring } from './fixtures.js'
+import type { Position } from '../../src/core/position/position.ts'
+import { readYourWrites } from '../../src/http/express.ts'
+import { Jar, send, TestDatabase, warningsDuring } from './fixtures.ts'
 
 declare module 'express-session' {
   interface SessionData {

@@ -1,10 +1,10 @@
 /** A shop on simulated servers, with one visitor. The primary is `a`, and its replica `b` lacks the order. */
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
-import { SECRET } from './fixtures.js'
-import { Visitor, type VisitorOptions } from './visitor.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
+import { SECRET } from './fixtures.ts'
+import { Visitor, type VisitorOptions } from './visitor.ts'
 
 export const CLIENTS: [string, VisitorOptions][] = [
   ['a browser', {}],

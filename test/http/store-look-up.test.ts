@@ -1,10 +1,10 @@
 /** A request puts off its look-up in the token store. Jobs and inner requests still see the writes of the user's other devices. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { TOKEN_HEADER, tokenExchange } from '../../src/http/index.js'
-import { memoryTokenStore } from '../../src/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, warm } from '../support/database.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { TOKEN_HEADER, tokenExchange } from '../../src/http/index.ts'
+import { memoryTokenStore } from '../../src/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openDatabase, warm } from '../support/database.ts'
 
 const WRITE = 'insert into notes values ($1)'
 const READ = 'select id from notes where id = $1'

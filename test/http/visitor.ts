@@ -1,7 +1,7 @@
 /** A client that keeps its tokens, and sends requests straight to `tokenExchange`. */
-import { TokenSet } from '../../src/http/client/token-set.js'
-import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange } from '../../src/http/exchange.js'
-import { Jar } from './fixtures.js'
+import { TokenSet } from '../../src/http/client/token-set.ts'
+import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange } from '../../src/http/exchange.ts'
+import { Jar } from './fixtures.ts'
 
 export const PUBLIC = { 'Cache-Control': 'public, max-age=60' }
 

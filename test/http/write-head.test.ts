@@ -4,9 +4,9 @@ import * as http from 'node:http'
 import * as http2 from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { beforeHeaders } from '../../src/http/frameworks/before-headers.js'
-import { readYourWrites } from '../../src/http/node.js'
-import { TestDatabase } from './fixtures.js'
+import { beforeHeaders } from '../../src/http/frameworks/before-headers.ts'
+import { readYourWrites } from '../../src/http/node.ts'
+import { TestDatabase } from './fixtures.ts'
 
 /** An application may use one array for all its responses. */
 const COOKIES = Object.freeze(['a=1', 'b=2'])

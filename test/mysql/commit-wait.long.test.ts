@@ -6,14 +6,14 @@
 import { once } from 'node:events'
 import { type Connection, createConnection } from 'mysql2/promise'
 import { expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/mysql/index.js'
-import { showText, takeSlot } from '../../src/engines/mysql/server/entries.js'
-import { COMMITTED } from '../../src/index.js'
-import { until } from '../support/database.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
-import { slowClock } from '../support/slow-clock.js'
-import { statusFindings } from '../support/status-findings.js'
-import { REPLICA, useLabelledCluster } from './labelled-cluster.js'
+import type { Tidemark } from '../../src/engines/mysql/index.ts'
+import { showText, takeSlot } from '../../src/engines/mysql/server/entries.ts'
+import { COMMITTED } from '../../src/index.ts'
+import { until } from '../support/database.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
+import { slowClock } from '../support/slow-clock.ts'
+import { statusFindings } from '../support/status-findings.ts'
+import { REPLICA, useLabelledCluster } from './labelled-cluster.ts'
 
 const SCHEMA = [
   'CREATE TABLE items (id int PRIMARY KEY)',

@@ -1,6 +1,6 @@
-import { testEngine } from '../../src/testing/index.js'
-import { mysqlUnderTest } from '../engines/mysql-under-test.js'
-import { ONLY_APPLICABLE } from '../support/applicable.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { testEngine } from '../../src/testing/index.ts'
+import { mysqlUnderTest } from '../engines/mysql-under-test.ts'
+import { ONLY_APPLICABLE } from '../support/applicable.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
 
 describeEachFlavor('the engine', flavor => testEngine(mysqlUnderTest(flavor), ONLY_APPLICABLE))

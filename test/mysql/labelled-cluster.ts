@@ -1,11 +1,11 @@
 /** A primary and one replica, where `SELECT node FROM here` tells which of them has answered. */
 import { createConnection } from 'mysql2/promise'
 import { afterAll, afterEach, beforeAll } from 'vitest'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/mysql/index.js'
-import { primary, replica } from '../../src/index.js'
-import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import type { MysqlFlavor } from '../../src/testing/mysql/flavors.js'
-import { MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/mysql/index.ts'
+import { primary, replica } from '../../src/index.ts'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
+import type { MysqlFlavor } from '../../src/testing/mysql/flavors.ts'
+import { MYSQL_START_MS } from '../support/mysql-flavors.ts'
 
 export const WHERE = 'SELECT node FROM here'
 export const REPLICA = 'replica-1'

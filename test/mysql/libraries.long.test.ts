@@ -3,10 +3,10 @@ import knex from 'knex'
 import { Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { expect, test } from 'vitest'
-import { asDriver } from '../../src/engines/mysql/index.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
-import { REPLICA, useLabelledCluster } from './labelled-cluster.js'
-import { LIBRARIES } from './libraries.js'
+import { asDriver } from '../../src/engines/mysql/index.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
+import { REPLICA, useLabelledCluster } from './labelled-cluster.ts'
+import { LIBRARIES } from './libraries.ts'
 
 describeEachFlavor('libraries', flavor => {
   const kit = useLabelledCluster(flavor, [

@@ -12,8 +12,8 @@ import { Migrator } from 'kysely/migration'
 import type { Pool } from 'mysql2'
 import { DataTypes, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource, EntitySchema } from 'typeorm'
-import { asDriver } from '../../src/engines/mysql/index.js'
-import { WHERE } from './labelled-cluster.js'
+import { asDriver } from '../../src/engines/mysql/index.ts'
+import { WHERE } from './labelled-cluster.ts'
 
 export interface Library {
   add(title: string): Promise<unknown>

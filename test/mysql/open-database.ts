@@ -7,11 +7,11 @@ import {
   type Tidemark,
   type TidemarkConfig,
   tidemark,
-} from '../../src/engines/mysql/index.js'
-import { primary, replica } from '../../src/index.js'
-import type { Cluster } from '../../src/testing/index.js'
-import { SECRET, until } from '../support/database.js'
-import { PATIENCE_MS } from '../support/patience.js'
+} from '../../src/engines/mysql/index.ts'
+import { primary, replica } from '../../src/index.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import { SECRET, until } from '../support/database.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
 
 export { PATIENCE_MS }
 

@@ -3,11 +3,11 @@ import { EventEmitter, once } from 'node:events'
 import mysql, { type PoolConnection, type ResultSetHeader, type RowDataPacket } from 'mysql2'
 import type { Connection, PoolConnection as PromiseConnection } from 'mysql2/promise'
 import { describe, expect, test } from 'vitest'
-import { NeedsPrimaryError, RolledBackError, type Tidemark } from '../../src/engines/mysql/index.js'
-import { primary, replica, wait } from '../../src/index.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
-import { sql as template } from '../support/sql-template.js'
-import { REPLICA, useLabelledCluster, WHERE } from './labelled-cluster.js'
+import { NeedsPrimaryError, RolledBackError, type Tidemark } from '../../src/engines/mysql/index.ts'
+import { primary, replica, wait } from '../../src/index.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
+import { sql as template } from '../support/sql-template.ts'
+import { REPLICA, useLabelledCluster, WHERE } from './labelled-cluster.ts'
 
 const SCHEMA = [
   'CREATE TABLE photos (id int PRIMARY KEY AUTO_INCREMENT, title varchar(80))',

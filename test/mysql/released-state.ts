@@ -1,12 +1,12 @@
 /** What a release does to a tenant's database, and the warnings about state that a statement expects in vain. */
 import type { ResultSetHeader, RowDataPacket } from 'mysql2'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { TidemarkConfig } from '../../src/engines/mysql/index.js'
-import { ConfigurationError } from '../../src/index.js'
-import type { Cluster } from '../../src/testing/index.js'
-import { until } from '../support/database.js'
-import { inCheckout } from './connection-state.js'
-import { open, runAll, scalar } from './open-database.js'
+import type { TidemarkConfig } from '../../src/engines/mysql/index.ts'
+import { ConfigurationError } from '../../src/index.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import { until } from '../support/database.ts'
+import { inCheckout } from './connection-state.ts'
+import { open, runAll, scalar } from './open-database.ts'
 
 const ID = 'SELECT CONNECTION_ID()'
 

@@ -1,10 +1,10 @@
 /** A server that shuts down may interrupt a read with the error of KILL QUERY. */
 import { createConnection } from 'mysql2/promise'
 import { expect, onTestFinished, test } from 'vitest'
-import { portOf, withPort } from '../support/database.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
-import { REPLICA, useLabelledCluster, WHERE } from './labelled-cluster.js'
+import { portOf, withPort } from '../support/database.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
+import { REPLICA, useLabelledCluster, WHERE } from './labelled-cluster.ts'
 
 const SLOW_ON_REPLICA = `${WHERE}, pair WHERE sleep(if(node = 'replica', n, 0)) = 0 LIMIT 1`
 const SLEEPING = "SELECT id AS id FROM information_schema.processlist WHERE state = 'User sleep'"

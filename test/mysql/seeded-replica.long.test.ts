@@ -1,12 +1,12 @@
 /** A MariaDB replica whose binary log does not name every server that has written. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { TidemarkConfig } from '../../src/engines/mysql/index.js'
-import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import { until } from '../support/database.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { nodeOf, open, runAll, scalar, untilServedBy } from './open-database.js'
-import { statusOf } from './status-of.js'
-import { untilPolled } from './until-polled.js'
+import type { TidemarkConfig } from '../../src/engines/mysql/index.ts'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { until } from '../support/database.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { nodeOf, open, runAll, scalar, untilServedBy } from './open-database.ts'
+import { statusOf } from './status-of.ts'
+import { untilPolled } from './until-polled.ts'
 
 const [PRIMARY, REPLICA] = ['replica-1', 'replica-2']
 const WRITE = 'UPDATE t SET v = v + 1'

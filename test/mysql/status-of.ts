@@ -1,6 +1,6 @@
 /** Runs `tidemark status` on a test cluster, in this process. */
-import { Observer } from '../../src/cli/status/observer.js'
-import type { Cluster } from '../../src/testing/index.js'
+import { Observer } from '../../src/cli/status/observer.ts'
+import type { Cluster } from '../../src/testing/index.ts'
 
 /** Servers have their names in the test cluster. Notes are left out, as is the test servers' relaxed flushing. */
 export async function statusOf(cluster: Cluster, nodes = cluster.nodes) {

@@ -1,9 +1,9 @@
 /** Ways from a read pool's temporary tables to real ones: names that look temporary, and views that write. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { tidemark } from '../../src/engines/mysql/index.js'
-import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { PATIENCE_MS, runAll } from './open-database.js'
+import { tidemark } from '../../src/engines/mysql/index.ts'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { PATIENCE_MS, runAll } from './open-database.ts'
 
 const SCHEMA = [
   ...['notes', 'notes1'].map(name => `CREATE TABLE ${name} (id int) ENGINE = MyISAM`),

@@ -1,14 +1,14 @@
 /** Rows that a replica lacks although it has every GTID. */
 import mysql from 'mysql2/promise'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { MIN_READS } from '../../src/core/dry-run/dry-run-result.js'
-import { mysqlAdmin } from '../../src/engines/mysql/admin/mysql-admin.js'
-import type { Tidemark } from '../../src/engines/mysql/index.js'
-import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import { until } from '../support/database.js'
-import { inside } from '../support/inside.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
+import { MIN_READS } from '../../src/core/dry-run/dry-run-result.ts'
+import { mysqlAdmin } from '../../src/engines/mysql/admin/mysql-admin.ts'
+import type { Tidemark } from '../../src/engines/mysql/index.ts'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { until } from '../support/database.ts'
+import { inside } from '../support/inside.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.ts'
 
 const REPLICA = 'replica-1'
 const SCHEMA = [

@@ -1,6 +1,6 @@
-import type { Tidemark } from '../../src/engines/mysql/index.js'
-import { until } from '../support/database.js'
-import { partsOf } from '../support/inside.js'
+import type { Tidemark } from '../../src/engines/mysql/index.ts'
+import { until } from '../support/database.ts'
+import { partsOf } from '../support/inside.ts'
 
 /** Waits until the process has judged every server that answers by its present state. Facts are cached for 250 ms. */
 export async function untilPolled(db: Tidemark): Promise<void> {

@@ -1,13 +1,13 @@
 /** A replica is promoted while a process is idle or has not started, by mistake or in a failover: who gets its writes? */
 import { expect, onTestFinished, test } from 'vitest'
-import { DIALECTS } from '../../proof/chaos/dialects.js'
-import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
-import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import type { MysqlFlavor } from '../../src/testing/mysql/flavors.js'
-import { portOf, until, withPort } from '../support/database.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
-import { nodeOf, open, runAll, scalar } from './open-database.js'
+import { DIALECTS } from '../../proof/chaos/dialects.ts'
+import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.ts'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
+import type { MysqlFlavor } from '../../src/testing/mysql/flavors.ts'
+import { portOf, until, withPort } from '../support/database.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
+import { nodeOf, open, runAll, scalar } from './open-database.ts'
 
 const WRITE = 'INSERT INTO t VALUES (?, @@port)'
 const BOTH_NAMED = /primary and replica-1 accept writes/

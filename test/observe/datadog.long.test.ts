@@ -1,12 +1,12 @@
 /** The real dd-trace reports each statement of the application in its request's trace, and no trace of Tidemark's own. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { DatadogApplication } from '../../proof/environments/datadog-application.js'
-import { BARE } from '../../proof/environments/environments.js'
-import { startApplication } from '../../proof/environments/start-application.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { INSTALL_TIMEOUT_MS } from '../examples/install-example.js'
-import { compiledTree } from '../support/compiled-tree.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import type { DatadogApplication } from '../../proof/environments/datadog-application.ts'
+import { BARE } from '../../proof/environments/environments.ts'
+import { startApplication } from '../../proof/environments/start-application.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { INSTALL_TIMEOUT_MS } from '../examples/install-example.ts'
+import { compiledTree } from '../support/compiled-tree.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
 
 const CODE = { module: 'proof/environments/datadog-application.js', className: 'DatadogApplication' }
 const REQUESTS = Array.from({ length: 10 }, (_, n) => [

@@ -10,12 +10,12 @@ import {
 } from '@opentelemetry/sdk-metrics'
 import { Registry } from 'prom-client'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { MAX_NAMES, OTHER } from '../../src/core/events/stats.js'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { primary, replica, wait } from '../../src/index.js'
-import { openTelemetry, prometheus } from '../../src/observe/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openWaiting } from '../support/database.js'
+import { MAX_NAMES, OTHER } from '../../src/core/events/stats.ts'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { primary, replica, wait } from '../../src/index.ts'
+import { openTelemetry, prometheus } from '../../src/observe/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openWaiting } from '../support/database.ts'
 
 let cluster: Cluster
 let db: Tidemark

@@ -1,9 +1,9 @@
 /** The metrics and the log while a replica is in trouble, on virtual time. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../proof/simulated/cluster.js'
-import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
-import { MEASURES } from '../../src/observe/measures.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
+import { MEASURES } from '../../src/observe/measures.ts'
+import { simulatedWorld } from '../engines/simulated-world.ts'
 
 async function stage(useReplicas: boolean) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))

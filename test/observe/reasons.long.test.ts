@@ -1,9 +1,9 @@
 /** Every read is counted where it ran, with its reason. The servers' own counters are the measure. */
 import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Cluster } from '../../src/testing/index.js'
-import { withClient } from '../pool/setup.js'
-import { openFor, startTenants } from '../pool/tenants.js'
+import type { Cluster } from '../../src/testing/index.ts'
+import { withClient } from '../pool/setup.ts'
+import { openFor, startTenants } from '../pool/tenants.ts'
 
 const READ = 'select tenant as counted from plain'
 

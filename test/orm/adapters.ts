@@ -2,11 +2,11 @@
 import knex from 'knex'
 import { QueryTypes, Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
-import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.js'
-import { attach as attachKnex } from '../../src/orm/knex/index.js'
-import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
-import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
-import type { Servers } from './servers.js'
+import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.ts'
+import { attach as attachKnex } from '../../src/orm/knex/index.ts'
+import { attach as attachSequelize } from '../../src/orm/sequelize/index.ts'
+import { attach as attachTypeorm } from '../../src/orm/typeorm/index.ts'
+import type { Servers } from './servers.ts'
 
 export type Login = ReturnType<Servers['login']> & { readonly authPlugins?: object }
 

@@ -1,7 +1,7 @@
 /** The basic promise of `attach()`, for each ORM. The long tests in this folder cover MySQL and the details. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { ADAPTERS } from './adapters.js'
-import { expectOnReplica, inSession, newId, useServers, WHERE } from './servers.js'
+import { ADAPTERS } from './adapters.ts'
+import { expectOnReplica, inSession, newId, useServers, WHERE } from './servers.ts'
 
 describe('attach()', () => {
   const servers = useServers('postgres')

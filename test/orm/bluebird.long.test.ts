@@ -1,9 +1,9 @@
 import { createRequire } from 'node:module'
 import knex, { type Knex } from 'knex'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
-import { type AttachOptions, attach } from '../../src/orm/knex/index.js'
-import { openDatabase } from '../support/database.js'
-import { expectOnReplica, newId, useServers } from './servers.js'
+import { type AttachOptions, attach } from '../../src/orm/knex/index.ts'
+import { openDatabase } from '../support/database.ts'
+import { expectOnReplica, newId, useServers } from './servers.ts'
 
 const require = createRequire(import.meta.url)
 const servers = useServers('postgres')

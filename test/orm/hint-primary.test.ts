@@ -2,9 +2,9 @@
 import mysql from 'mysql2'
 import pg from 'pg'
 import { expect, test } from 'vitest'
-import { withSettings } from '../../src/engines/postgres/driver/with-settings.js'
-import { hintPrimary } from '../../src/orm/attach/hint-primary.js'
-import { sql } from '../support/sql-template.js'
+import { withSettings } from '../../src/engines/postgres/driver/with-settings.ts'
+import { hintPrimary } from '../../src/orm/attach/hint-primary.ts'
+import { sql } from '../support/sql-template.ts'
 
 function hinted(input: object): never {
   const connection = { query: (sent: unknown) => sent }

@@ -6,12 +6,12 @@ import { promisify } from 'node:util'
 import type { Knex } from 'knex'
 import type pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { DEFER_CLIENT, type DeferringPool } from '../../src/engines/postgres/pool/deferred-client.js'
-import { PoolRequests } from '../../src/engines/postgres/pool/pool-requests.js'
-import { primary } from '../../src/index.js'
-import { attach } from '../../src/orm/knex/index.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { expectOnReplica, inSession, newId, useServers } from './servers.js'
+import { DEFER_CLIENT, type DeferringPool } from '../../src/engines/postgres/pool/deferred-client.ts'
+import { PoolRequests } from '../../src/engines/postgres/pool/pool-requests.ts'
+import { primary } from '../../src/index.ts'
+import { attach } from '../../src/orm/knex/index.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { expectOnReplica, inSession, newId, useServers } from './servers.ts'
 
 const require = createRequire(import.meta.url)
 const TENANT = "SELECT current_setting('app.tenant', true) AS tenant"

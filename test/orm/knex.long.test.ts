@@ -5,11 +5,11 @@ import { join } from 'node:path'
 import type { Knex } from 'knex'
 import pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { type AttachOptions, attach } from '../../src/orm/knex/index.js'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { partsOf } from '../support/inside.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
-import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.js'
+import { type AttachOptions, attach } from '../../src/orm/knex/index.ts'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { partsOf } from '../support/inside.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
+import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.ts'
 
 const require = createRequire(import.meta.url)
 const ON_PRIMARY = [{ node: 'primary' }]

@@ -6,11 +6,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { CompiledQuery, Kysely, MysqlDialect, PostgresDialect, sql } from 'kysely'
 import pg from 'pg'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { SCRIPT_SCHEMA } from '../../proof/parity/scripts.js'
-import { query } from '../../src/orm/attach/attachment.js'
-import { inCheckout, openOn, type Row, startRequests } from '../support/scripts.js'
-import { until } from '../support/until.js'
-import { describeEachEngine, newId, type Servers, WHERE } from './servers.js'
+import { SCRIPT_SCHEMA } from '../../proof/parity/scripts.ts'
+import { query } from '../../src/orm/attach/attachment.ts'
+import { inCheckout, openOn, type Row, startRequests } from '../support/scripts.ts'
+import { until } from '../support/until.ts'
+import { describeEachEngine, newId, type Servers, WHERE } from './servers.ts'
 
 const REFUSAL = { code: 'TIDEMARK_CONFIGURATION', message: expect.stringContaining('has been reset since') }
 

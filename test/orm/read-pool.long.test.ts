@@ -3,11 +3,11 @@
 import { ConnectionAcquireTimeoutError, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.js'
-import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
-import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
-import { partsOf } from '../support/inside.js'
-import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, type Servers, WHERE } from './servers.js'
+import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.ts'
+import { attach as attachSequelize } from '../../src/orm/sequelize/index.ts'
+import { attach as attachTypeorm } from '../../src/orm/typeorm/index.ts'
+import { partsOf } from '../support/inside.ts'
+import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, type Servers, WHERE } from './servers.ts'
 
 type Work = () => Promise<unknown>
 

@@ -11,9 +11,9 @@ import {
   UniqueConstraintError,
 } from 'sequelize'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { query } from '../../src/orm/attach/attachment.js'
-import { type AttachOptions, attach } from '../../src/orm/sequelize/index.js'
-import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.js'
+import { query } from '../../src/orm/attach/attachment.ts'
+import { type AttachOptions, attach } from '../../src/orm/sequelize/index.ts'
+import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.ts'
 
 const ON_PRIMARY = [{ node: 'primary' }]
 /** It also limits each login, so it must suffice on a busy machine. */

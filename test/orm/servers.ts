@@ -1,10 +1,10 @@
 /** A primary and a replica of either engine. The replica is paused, so `SELECT node FROM here` tells which has answered. */
 import { afterAll, beforeAll, describe, expect } from 'vitest'
-import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { NEVER_STUCK, SECRET } from '../support/database.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { PATIENCE_MS } from '../support/patience.js'
+import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { NEVER_STUCK, SECRET } from '../support/database.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
 
 export const REPLICA = 'replica-1'
 export const WHERE = 'SELECT node FROM here'

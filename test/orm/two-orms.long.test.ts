@@ -1,12 +1,12 @@
 /** An application with two ORMs mounts the middleware once for each. */
 import { createServer } from 'node:http'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { readYourWrites } from '../../src/http/node.js'
-import type { AttachOptions } from '../../src/orm/attach/contract/options.js'
-import { Browser } from '../examples/browser.js'
-import { closing, listening, running } from '../http/apps/app.js'
-import { ADAPTERS } from './adapters.js'
-import { expectOnReplica, newId, useServers, WHERE } from './servers.js'
+import { readYourWrites } from '../../src/http/node.ts'
+import type { AttachOptions } from '../../src/orm/attach/contract/options.ts'
+import { Browser } from '../examples/browser.ts'
+import { closing, listening, running } from '../http/apps/app.ts'
+import { ADAPTERS } from './adapters.ts'
+import { expectOnReplica, newId, useServers, WHERE } from './servers.ts'
 
 const OTHER_SECRET = 'the secret of the second ORM'
 

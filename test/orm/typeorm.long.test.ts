@@ -3,9 +3,9 @@ import { promisify } from 'node:util'
 import pg from 'pg'
 import { DataSource, type DataSourceOptions, EntitySchema, type QueryRunner } from 'typeorm'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { query } from '../../src/orm/attach/attachment.js'
-import { type AttachOptions, attach } from '../../src/orm/typeorm/index.js'
-import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.js'
+import { query } from '../../src/orm/attach/attachment.ts'
+import { type AttachOptions, attach } from '../../src/orm/typeorm/index.ts'
+import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.ts'
 
 const ON_PRIMARY = [{ node: 'primary' }]
 const Here = new EntitySchema<{ node: string }>({ name: 'here', columns: { node: { type: 'varchar', primary: true } } })

@@ -1,6 +1,6 @@
 /** An application that writes and reads its own writes until it is stopped, also while servers fail. */
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { until } from '../support/database.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { until } from '../support/database.ts'
 
 /** The row says itself where it was written, and in which history. */
 export const TABLE = 'CREATE TABLE notes (id int PRIMARY KEY, port int, timeline int)'

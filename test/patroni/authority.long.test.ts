@@ -1,10 +1,10 @@
 /** Patroni moves the primary, and Tidemark follows it: asked by its REST API, and by the address of an HAProxy that checks it. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { portOf, SECRET, until, withPort } from '../support/database.js'
-import { type HaProxy, haproxyMissing, startHaProxy } from '../support/haproxy.js'
-import { type NodeName, type PatroniCluster, patroniMissing, runQuery, startPatroni } from '../support/patroni.js'
-import { Application, TABLE } from './application.js'
+import { type Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
+import { portOf, SECRET, until, withPort } from '../support/database.ts'
+import { type HaProxy, haproxyMissing, startHaProxy } from '../support/haproxy.ts'
+import { type NodeName, type PatroniCluster, patroniMissing, runQuery, startPatroni } from '../support/patroni.ts'
+import { Application, TABLE } from './application.ts'
 
 const missing = patroniMissing ?? haproxyMissing
 if (missing !== undefined) console.warn(`test/patroni/authority.long.test.ts: ${missing}`)

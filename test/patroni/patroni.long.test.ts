@@ -1,11 +1,11 @@
 /** Rules 4 and 8 with the failover manager that people use: Patroni moves the primary, nobody tells Tidemark. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
-import { portOf, SECRET, until } from '../support/database.js'
-import { ORDERS, PATIENT_MS, PacedOrders } from '../support/paced-orders.js'
-import { type NodeName, type PatroniCluster, patroniMissing, runQuery, startPatroni } from '../support/patroni.js'
-import { type Acknowledged, Application, read, readAll, TABLE } from './application.js'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.ts'
+import { portOf, SECRET, until } from '../support/database.ts'
+import { ORDERS, PATIENT_MS, PacedOrders } from '../support/paced-orders.ts'
+import { type NodeName, type PatroniCluster, patroniMissing, runQuery, startPatroni } from '../support/patroni.ts'
+import { type Acknowledged, Application, read, readAll, TABLE } from './application.ts'
 
 if (patroniMissing !== undefined) console.warn(`test/patroni/patroni.long.test.ts: ${patroniMissing}`)
 

@@ -2,7 +2,7 @@
 import { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import pg from 'pg'
-import { until } from '../support/database.js'
+import { until } from '../support/database.ts'
 
 export const ORDERS = 'CREATE TABLE orders (id int PRIMARY KEY)'
 const SAVE = 'INSERT INTO orders VALUES ($1) RETURNING inet_server_port() AS port'

@@ -2,11 +2,11 @@
 import type pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { Cluster } from '../../src/testing/index.js'
-import { portOf, withPort } from '../support/database.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
-import { withClient } from './setup.js'
-import { openFor, startTenants } from './tenants.js'
+import type { Cluster } from '../../src/testing/index.ts'
+import { portOf, withPort } from '../support/database.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
+import { withClient } from './setup.ts'
+import { openFor, startTenants } from './tenants.ts'
 
 const TIME = 'to_timestamp(86400)::text as time'
 const READ = `select ${TIME}, pg_is_in_recovery() as replica`

@@ -6,11 +6,11 @@ import pg from 'pg'
 import Cursor from 'pg-cursor'
 import QueryStream from 'pg-query-stream'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { TidemarkConfig } from '../../src/engines/postgres/config.js'
-import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { until } from '../support/database.js'
-import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
-import { createNotes, type Setup, setUp, withClient } from './setup.js'
+import type { TidemarkConfig } from '../../src/engines/postgres/config.ts'
+import { type Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
+import { until } from '../support/database.ts'
+import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.ts'
+import { createNotes, type Setup, setUp, withClient } from './setup.ts'
 
 // What libraries do with a client object: they mark it, read its fields, cancel by it, and listen to it.
 

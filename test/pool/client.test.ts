@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
-import { openDatabase, until } from '../support/database.js'
-import { onReplica } from '../support/replicas.js'
-import { called, createNotes, type Setup, setUp, withClient } from './setup.js'
+import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { openDatabase, until } from '../support/database.ts'
+import { onReplica } from '../support/replicas.ts'
+import { called, createNotes, type Setup, setUp, withClient } from './setup.ts'
 
 // Where the statements of `db.pool` and of its clients really run, and what ties a client to a connection.
 

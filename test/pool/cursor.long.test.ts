@@ -5,10 +5,10 @@ import pg from 'pg'
 import Cursor from 'pg-cursor'
 import QueryStream from 'pg-query-stream'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
-import { appliedOn } from '../../src/index.js'
-import { openDatabase, warm } from '../support/database.js'
-import { type Setup, setUp, withClient } from './setup.js'
+import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { appliedOn } from '../../src/index.ts'
+import { openDatabase, warm } from '../support/database.ts'
+import { type Setup, setUp, withClient } from './setup.ts'
 
 // Cursors and streams keep a portal open on one connection across round trips. They run on a fenced replica when they
 // only read, and their connection is the pool's again when they have ended, however they have.

@@ -2,7 +2,7 @@ import { DrizzleQueryError, eq } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, serial, text } from 'drizzle-orm/pg-core'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.ts'
 
 // Drizzle, unchanged, on `db.pool`.
 

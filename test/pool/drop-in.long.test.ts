@@ -1,14 +1,14 @@
 import { once } from 'node:events'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { type PostgresSession, Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { quorum } from '../../src/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { until, warm } from '../support/database.js'
-import { lock } from '../support/locks.js'
-import { withClient } from './setup.js'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { type PostgresSession, Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
+import { quorum } from '../../src/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { until, warm } from '../support/database.ts'
+import { lock } from '../support/locks.ts'
+import { withClient } from './setup.ts'
 
 // What libraries and applications expect of a pool besides its queries.
 

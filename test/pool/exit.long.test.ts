@@ -3,10 +3,10 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { Link } from '../../src/testing/network/link.js'
-import { compiledTree } from '../support/compiled-tree.js'
-import { portOf, SECRET, withPort } from '../support/database.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { Link } from '../../src/testing/network/link.ts'
+import { compiledTree } from '../support/compiled-tree.ts'
+import { portOf, SECRET, withPort } from '../support/database.ts'
 
 let cluster: Cluster
 beforeAll(async () => {

@@ -1,9 +1,9 @@
 /** What the caller learns about a read that a replica has failed. `test/rules` has the retry itself, on every path. */
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Ladder, notReady, primary, replica } from '../../src/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, warm } from '../support/database.js'
+import { type Ladder, notReady, primary, replica } from '../../src/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openDatabase, warm } from '../support/database.ts'
 
 let cluster: Cluster
 

@@ -1,11 +1,11 @@
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { until } from '../support/database.js'
-import { lock, untilBlocked } from '../support/locks.js'
-import { BEYOND_PATIENCE_MS } from '../support/patience.js'
-import { withClient } from './setup.js'
+import { type Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { until } from '../support/database.ts'
+import { lock, untilBlocked } from '../support/locks.ts'
+import { BEYOND_PATIENCE_MS } from '../support/patience.ts'
+import { withClient } from './setup.ts'
 
 // Settings, locks and temporary objects of a client last until its next statement, and no other client sees them. Each test also runs
 // on a plain pool. That shows the expected behaviour, and that the test can fail.

@@ -1,7 +1,7 @@
 import knex, { type Knex } from 'knex'
 import QueryStream from 'pg-query-stream'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.ts'
 
 // Knex, unchanged, on `db.pool`: it takes a pool as `connectionPool`, from 3.3 on.
 

@@ -1,7 +1,7 @@
 import { type Generated, Kysely, PostgresDialect, sql } from 'kysely'
 import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.ts'
 
 // Kysely, unchanged, on `db.pool`.
 

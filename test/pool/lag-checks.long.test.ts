@@ -1,11 +1,11 @@
 /** A lag check of the read pool, where no replica may serve ordinary reads. `test/rules/two-pools` has the usual case. */
 import { expect, onTestFinished, test } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
-import { Link } from '../../src/testing/network/link.js'
-import { describeEachEngine, REPLICA } from '../orm/servers.js'
-import { DRIVERS } from '../rules/table/drivers.js'
-import { portOf, until, withPort } from '../support/database.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { Link } from '../../src/testing/network/link.ts'
+import { describeEachEngine, REPLICA } from '../orm/servers.ts'
+import { DRIVERS } from '../rules/table/drivers.ts'
+import { portOf, until, withPort } from '../support/database.ts'
 
 const LAG_CHECK = { postgres: 'SELECT 1 AS standby WHERE pg_is_in_recovery()', mysql: 'SHOW REPLICA STATUS' }
 

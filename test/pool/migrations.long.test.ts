@@ -1,14 +1,14 @@
 /** A migration changes what a statement does. Nobody gets another user's state by that, and its locks hold up nobody. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import { lastRows } from '../../src/engines/postgres/connections/identify/kept-plan.js'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { NameList, type RunCatalogQuery } from '../../src/engines/postgres/statement/index.js'
-import { addBesideLocks } from '../../src/engines/postgres/statement/watch/beside-locks.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, openWaiting, until, warm } from '../support/database.js'
-import { knowsTable, withClient } from './setup.js'
+import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { lastRows } from '../../src/engines/postgres/connections/identify/kept-plan.ts'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { NameList, type RunCatalogQuery } from '../../src/engines/postgres/statement/index.ts'
+import { addBesideLocks } from '../../src/engines/postgres/statement/watch/beside-locks.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openDatabase, openWaiting, until, warm } from '../support/database.ts'
+import { knowsTable, withClient } from './setup.ts'
 
 let cluster: Cluster
 let db: Tidemark

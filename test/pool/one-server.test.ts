@@ -3,12 +3,12 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, Socket } from 'node:net'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import type { TidemarkConfig } from '../../src/engines/postgres/config.js'
-import { Tidemark } from '../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { SECRET, until } from '../support/database.js'
-import { withClient } from './setup.js'
+import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import type { TidemarkConfig } from '../../src/engines/postgres/config.ts'
+import { Tidemark } from '../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { SECRET, until } from '../support/database.ts'
+import { withClient } from './setup.ts'
 
 let cluster: Cluster
 beforeAll(async () => {

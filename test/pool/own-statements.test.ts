@@ -3,13 +3,13 @@
  * hear of it. Here they fail because a relay in front of each server damages their text.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import type { TidemarkConfig } from '../../src/engines/postgres/index.js'
-import { appliedOn } from '../../src/index.js'
-import type { Cluster } from '../../src/testing/index.js'
-import { portOf, withPort } from '../support/database.js'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
-import { withClient } from './setup.js'
-import { openFor, startTenants } from './tenants.js'
+import type { TidemarkConfig } from '../../src/engines/postgres/index.ts'
+import { appliedOn } from '../../src/index.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import { portOf, withPort } from '../support/database.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
+import { withClient } from './setup.ts'
+import { openFor, startTenants } from './tenants.ts'
 
 const SYNTAX_ERROR = { code: '42601' }
 const DURABLE = { writePolicy: { ...appliedOn('any'), remoteApply: true } }

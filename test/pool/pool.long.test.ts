@@ -1,8 +1,8 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { until } from '../support/database.js'
-import { called, createNotes, type Setup, setUp, withClient } from './setup.js'
+import { type Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
+import { until } from '../support/database.ts'
+import { called, createNotes, type Setup, setUp, withClient } from './setup.ts'
 
 // The behaviour of `db.pool` that an application for a plain pool expects.
 

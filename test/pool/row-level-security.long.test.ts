@@ -5,8 +5,8 @@ import { pgTable, text } from 'drizzle-orm/pg-core'
 import { Kysely, PostgresDialect, sql } from 'kysely'
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Cluster } from '../../src/testing/index.js'
-import { openFor, startTenants } from './tenants.js'
+import type { Cluster } from '../../src/testing/index.ts'
+import { openFor, startTenants } from './tenants.ts'
 
 type Read = (tenant: string) => Promise<{ title: string | null }[]>
 

@@ -1,11 +1,11 @@
 /** Clearing `lastval()` and `currval()` also drops a session's cached ids, so it happens only before a statement that may read them. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { clientOf, proxyOf } from '../proxy/fixtures.js'
-import { until } from '../support/database.js'
-import { withClient } from './setup.js'
-import { openFor } from './tenants.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { clientOf, proxyOf } from '../proxy/fixtures.ts'
+import { until } from '../support/database.ts'
+import { withClient } from './setup.ts'
+import { openFor } from './tenants.ts'
 
 const INSERT = 'insert into events default values returning id'
 const NOT_DEFINED = { code: '55000' }

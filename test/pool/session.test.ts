@@ -1,11 +1,11 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { singleReplica } from '../../src/core/routing/single-replica.js'
-import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { type Guarantee, primary, replica } from '../../src/index.js'
-import { NEVER_STUCK, until } from '../support/database.js'
-import { onReplica } from '../support/replicas.js'
-import { createNotes, type Setup, setUp, withClient } from './setup.js'
+import { singleReplica } from '../../src/core/routing/single-replica.ts'
+import { type Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
+import { type Guarantee, primary, replica } from '../../src/index.ts'
+import { NEVER_STUCK, until } from '../support/database.ts'
+import { onReplica } from '../support/replicas.ts'
+import { createNotes, type Setup, setUp, withClient } from './setup.ts'
 
 // Writes and reads of clients from a session's pool belong to that session.
 

@@ -1,12 +1,12 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
-import type { TidemarkConfig } from '../../src/engines/postgres/config.js'
-import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import type { Outcome } from '../../src/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { until, warm } from '../support/database.js'
-import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
-import { afterChecks } from '../support/replicas.js'
+import type { TidemarkConfig } from '../../src/engines/postgres/config.ts'
+import { type Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
+import type { Outcome } from '../../src/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { until, warm } from '../support/database.ts'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.ts'
+import { afterChecks } from '../support/replicas.ts'
 
 export interface Setup {
   readonly cluster: Cluster

@@ -1,9 +1,9 @@
 /** A cluster whose table `notes` shows a row only to its tenant, and only under the role `member`. */
 import { onTestFinished } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
-import { PATIENCE_MS } from '../support/patience.js'
+import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openDatabase } from '../support/database.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
 
 export async function startTenants(settings: Record<string, string> = {}): Promise<Cluster> {
   const cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off', ...settings } })

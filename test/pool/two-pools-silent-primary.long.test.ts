@@ -2,15 +2,15 @@
 
 import pg from 'pg'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
-import { describeEachEngine, expectOnReplica, newId, type Servers, WHERE } from '../orm/servers.js'
-import { DRIVERS } from '../rules/table/drivers.js'
-import { DEFAULT_POLL_TIMEOUT, until } from '../support/database.js'
-import { settled } from '../support/failover.js'
-import { partsOf } from '../support/inside.js'
-import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
-import { CHEAP_LOGINS, pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { describeEachEngine, expectOnReplica, newId, type Servers, WHERE } from '../orm/servers.ts'
+import { DRIVERS } from '../rules/table/drivers.ts'
+import { DEFAULT_POLL_TIMEOUT, until } from '../support/database.ts'
+import { settled } from '../support/failover.ts'
+import { partsOf } from '../support/inside.ts'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.ts'
+import { CHEAP_LOGINS, pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.ts'
 
 const BEARER = { request: { mayWrite: false, hasCredentials: true, isOver: false } }
 const FRESH = { node: 'primary', freshness: 'fresh' }

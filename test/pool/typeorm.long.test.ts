@@ -2,7 +2,7 @@ import 'reflect-metadata'
 import pg from 'pg'
 import { DataSource, EntitySchema, QueryFailedError } from 'typeorm'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.ts'
 
 // Unchanged TypeORM on `db.pool`. It creates its pool with the `Pool` class of its driver.
 

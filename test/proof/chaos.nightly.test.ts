@@ -5,9 +5,9 @@
 import { rmSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { checkHistory, readHistory } from '../../src/testing/index.js'
-import { CompiledCli } from '../cli/compiled-cli.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { checkHistory, readHistory } from '../../src/testing/index.ts'
+import { CompiledCli } from '../cli/compiled-cli.ts'
+import { describeEachFlavor } from '../support/mysql-flavors.ts'
 
 const TIMEOUT_MS = 180_000
 

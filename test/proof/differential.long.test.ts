@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { findingOf, reduce } from '../../proof/fuzz/differential/differential-target.js'
-import { drawClients } from '../../proof/fuzz/differential/draw-clients.js'
-import { drawScenario } from '../../proof/fuzz/differential/draw-scenario.js'
-import { play } from '../../proof/fuzz/differential/play.js'
-import { bareRig, playClients } from '../../proof/fuzz/differential/play-clients.js'
-import type { Scenario, Step } from '../../proof/fuzz/differential/scenario.js'
-import { Stage } from '../../proof/fuzz/differential/stage.js'
-import { Tally } from '../../proof/fuzz/target.js'
+import { findingOf, reduce } from '../../proof/fuzz/differential/differential-target.ts'
+import { drawClients } from '../../proof/fuzz/differential/draw-clients.ts'
+import { drawScenario } from '../../proof/fuzz/differential/draw-scenario.ts'
+import { play } from '../../proof/fuzz/differential/play.ts'
+import { bareRig, playClients } from '../../proof/fuzz/differential/play-clients.ts'
+import type { Scenario, Step } from '../../proof/fuzz/differential/scenario.ts'
+import { Stage } from '../../proof/fuzz/differential/stage.ts'
+import { Tally } from '../../proof/fuzz/target.ts'
 
 /** The first three fail for a proxy that drops the error of its BEGIN, forgets parameter types, or does not ask for a setting. */
 const SEEDS = [1029, 1041, 1043, 1047, 1024]

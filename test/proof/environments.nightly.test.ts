@@ -1,13 +1,13 @@
 /** A few seeds of `npm run fuzz -- --target differential-environments`. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { DIMENSIONS, ENVIRONMENTS, nameOf } from '../../proof/environments/environments.js'
-import { whyMissing, withPostgres } from '../../proof/environments/programs.js'
-import { drawClients } from '../../proof/fuzz/differential/draw-clients.js'
-import { playClients, startClientPair } from '../../proof/fuzz/differential/play-clients.js'
-import { Stage } from '../../proof/fuzz/differential/stage.js'
-import { Tally } from '../../proof/fuzz/target.js'
-import { INSTALL_TIMEOUT_MS } from '../examples/install-example.js'
-import { compiledTree } from '../support/compiled-tree.js'
+import { DIMENSIONS, ENVIRONMENTS, nameOf } from '../../proof/environments/environments.ts'
+import { whyMissing, withPostgres } from '../../proof/environments/programs.ts'
+import { drawClients } from '../../proof/fuzz/differential/draw-clients.ts'
+import { playClients, startClientPair } from '../../proof/fuzz/differential/play-clients.ts'
+import { Stage } from '../../proof/fuzz/differential/stage.ts'
+import { Tally } from '../../proof/fuzz/target.ts'
+import { INSTALL_TIMEOUT_MS } from '../examples/install-example.ts'
+import { compiledTree } from '../support/compiled-tree.ts'
 
 describe.each(DIMENSIONS.postgres)('the library equals a plain pool, on PostgreSQL %i', version => {
   let stage: Stage

@@ -4,14 +4,14 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { drawSchedule } from '../../proof/sim/draw-schedule.js'
-import { EXPECTED, neverHappened } from '../../proof/sim/expected-coverage.js'
-import { isInFocus } from '../../proof/sim/focus.js'
-import { MUTANTS } from '../../proof/sim/mutants/index.js'
-import { MutatedTree, patched } from '../../proof/sim/mutants/mutated-tree.js'
-import { parseSimOptions } from '../../proof/sim/options.js'
-import { playSchedule } from '../../proof/sim/play-schedule.js'
-import { Tally } from '../../proof/sim/seed-report.js'
+import { drawSchedule } from '../../proof/sim/draw-schedule.ts'
+import { EXPECTED, neverHappened } from '../../proof/sim/expected-coverage.ts'
+import { isInFocus } from '../../proof/sim/focus.ts'
+import { MUTANTS } from '../../proof/sim/mutants/index.ts'
+import { MutatedTree, patched } from '../../proof/sim/mutants/mutated-tree.ts'
+import { parseSimOptions } from '../../proof/sim/options.ts'
+import { playSchedule } from '../../proof/sim/play-schedule.ts'
+import { Tally } from '../../proof/sim/seed-report.ts'
 import {
   drawOneCluster,
   severalRegions,
@@ -19,9 +19,9 @@ import {
   withSharedWrites,
   withSteps,
   worldsToPlay,
-} from '../../proof/sim/seed-worlds.js'
-import { UsageError } from '../../src/cli/errors.js'
-import { compiledTree } from '../support/compiled-tree.js'
+} from '../../proof/sim/seed-worlds.ts'
+import { UsageError } from '../../src/cli/errors.ts'
+import { compiledTree } from '../support/compiled-tree.ts'
 
 const OPS = 120
 

@@ -1,11 +1,11 @@
 /** While replicas serve a client, the primary neither prepares its reads nor takes it for idle. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { close, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { portOf, withPort } from '../support/database.js'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
-import { describeStatement, extended, RawClient, run } from './raw-client.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { close, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { portOf, withPort } from '../support/database.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
+import { describeStatement, extended, RawClient, run } from './raw-client.ts'
 
 const NTH = 'select n as nth from three where n = $1'
 const READ = 'select count(*) from three'

@@ -2,13 +2,13 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { grantsFor } from '../../src/engines/postgres/server/grants.js'
-import * as wire from '../../src/proxy/wire/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { portOf } from '../support/database.js'
-import { type HaProxy, haproxyMissing, startBalancer } from '../support/haproxy.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
-import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './fixtures.js'
+import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import * as wire from '../../src/proxy/wire/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { portOf } from '../support/database.ts'
+import { type HaProxy, haproxyMissing, startBalancer } from '../support/haproxy.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
+import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './fixtures.ts'
 
 let cluster: Cluster
 const port = (node: string) => portOf(cluster.url(node))

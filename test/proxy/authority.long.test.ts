@@ -1,12 +1,12 @@
 /** The proxy follows an address that leads to the primary, though two servers take writes. The tests build on each other. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { portOf, withPort } from '../support/database.js'
-import { promoteBesidePrimary } from '../support/promotion.js'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
-import { keepFlushing } from './flushing.js'
-import { RawClient } from './raw-client.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { portOf, withPort } from '../support/database.ts'
+import { promoteBesidePrimary } from '../support/promotion.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
+import { keepFlushing } from './flushing.ts'
+import { RawClient } from './raw-client.ts'
 
 const NOTES = "select string_agg(note, ' ' order by note) as notes from notes"
 const NODES = ['primary', 'replica-1', 'replica-2']

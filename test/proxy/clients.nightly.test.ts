@@ -4,9 +4,9 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { keepFlushing } from './flushing.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { keepFlushing } from './flushing.ts'
 
 // The benchmarks are JavaScript without types, so the path is no literal.
 const { CLIENTS, missing, Notes, PYTHON, SETTINGS, USERS } = await import(

@@ -1,13 +1,13 @@
 /** Which cursors count as writes in the proxy: their client gets a token, and commit wait holds their answer. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { whilePaused } from '../support/replicas.js'
-import { proxyOf } from './fixtures.js'
-import { keepFlushing } from './flushing.js'
-import { RawClient } from './raw-client.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { whilePaused } from '../support/replicas.ts'
+import { proxyOf } from './fixtures.ts'
+import { keepFlushing } from './flushing.ts'
+import { RawClient } from './raw-client.ts'
 
 const SECRET = 'a secret of the tests, which is long enough'
 const SCHEMA = `CREATE TABLE countries AS SELECT 'Chile'::text AS name; CREATE TABLE visits (n int);

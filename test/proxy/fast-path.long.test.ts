@@ -1,12 +1,12 @@
 /** Reads that leave for a replica without any wait. The proxy's count shows that each test's read has gone that way. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { ProxyOptions } from '../../src/proxy/open-proxy.js'
-import { parse, query, SYNC } from '../../src/proxy/wire/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { FastPath, testFailuresOnFastPath } from './fast-path.js'
-import { proxyOf } from './fixtures.js'
-import { keepFlushing } from './flushing.js'
-import { extended, RawClient, run } from './raw-client.js'
+import type { ProxyOptions } from '../../src/proxy/open-proxy.ts'
+import { parse, query, SYNC } from '../../src/proxy/wire/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { FastPath, testFailuresOnFastPath } from './fast-path.ts'
+import { proxyOf } from './fixtures.ts'
+import { keepFlushing } from './flushing.ts'
+import { extended, RawClient, run } from './raw-client.ts'
 
 let cluster: Cluster
 let stopFlushing: () => Promise<void>

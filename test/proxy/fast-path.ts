@@ -1,9 +1,9 @@
 /** Gets a client's reads onto the proxy's fast path. The cluster has one replica, and a table `one` with one row. */
 import { expect, test } from 'vitest'
-import type { RunningProxy } from '../../src/proxy/open-proxy.js'
-import { query } from '../../src/proxy/wire/index.js'
-import type { Cluster } from '../../src/testing/index.js'
-import type { RawClient } from './raw-client.js'
+import type { RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { query } from '../../src/proxy/wire/index.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import type { RawClient } from './raw-client.ts'
 
 export class FastPath {
   readonly cluster: Cluster

@@ -1,8 +1,8 @@
 /** Proxies and clients that end with their test. */
 import pg from 'pg'
 import { expect, onTestFinished } from 'vitest'
-import { openProxy, type ProxyOptions } from '../../src/proxy/open-proxy.js'
-import { PATIENCE_MS } from '../support/patience.js'
+import { openProxy, type ProxyOptions } from '../../src/proxy/open-proxy.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
 
 const PATIENT = { pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, loginTimeoutMs: 60_000 }
 

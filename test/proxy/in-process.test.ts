@@ -4,8 +4,8 @@ import pg from 'pg'
 import postgres from 'postgres'
 import { type ProxyConfig, startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { changed, clientOf, NOTES, portThatShows, untilOnReplica } from './fixtures.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { changed, clientOf, NOTES, portThatShows, untilOnReplica } from './fixtures.ts'
 
 let cluster: Cluster
 const PASSWORD = 'a%41/ @#'

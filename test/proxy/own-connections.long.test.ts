@@ -4,10 +4,10 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { grantsFor } from '../../src/engines/postgres/server/grants.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { changed, clientOf, NOTES, proxyOf, servedBy, untilOnReplica } from './fixtures.js'
+import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { changed, clientOf, NOTES, proxyOf, servedBy, untilOnReplica } from './fixtures.ts'
 
 const PYTHON = join(import.meta.dirname, '..', '..', '.tmp', 'python', 'bin', 'python')
 const run = promisify(execFile)

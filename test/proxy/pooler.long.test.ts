@@ -1,13 +1,13 @@
 /** PgBouncer in transaction mode between the proxy and the primary. A relay before PgBouncer notes what the proxy sends. */
 import type { Socket } from 'node:net'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { bind, close, execute, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { portOf, withPort } from '../support/database.js'
-import { type PgBouncer, pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
-import { describeStatement, extended, RawClient, run } from './raw-client.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { bind, close, execute, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { portOf, withPort } from '../support/database.ts'
+import { type PgBouncer, pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
+import { describeStatement, extended, RawClient, run } from './raw-client.ts'
 
 const SCHEMA = `
   CREATE TABLE notes AS SELECT generate_series(1, 3) AS id;

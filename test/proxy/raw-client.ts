@@ -2,11 +2,11 @@
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { onTestFinished } from 'vitest'
-import { destinationOf } from '../../src/proxy/login/destination.js'
-import { openServer, type ServerSocket } from '../../src/proxy/login/open-server.js'
-import { keysOf } from '../../src/proxy/login/scram.js'
-import * as wire from '../../src/proxy/wire/index.js'
-import { BACK, FRONT } from '../../src/proxy/wire/index.js'
+import { destinationOf } from '../../src/proxy/login/destination.ts'
+import { openServer, type ServerSocket } from '../../src/proxy/login/open-server.ts'
+import { keysOf } from '../../src/proxy/login/scram.ts'
+import * as wire from '../../src/proxy/wire/index.ts'
+import { BACK, FRONT } from '../../src/proxy/wire/index.ts'
 
 export const describeStatement = (name: string) => wire.message(FRONT.describe, `S${name}\0`)
 export const describePortal = (name = '') => wire.message(FRONT.describe, `P${name}\0`)

@@ -3,13 +3,13 @@
  * primary serves only what it must. Through `hasty`, no read waits.
  */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
-import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import * as wire from '../../src/proxy/wire/index.js'
-import { FLUSH, FRONT, parse, query, SYNC } from '../../src/proxy/wire/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { keepFlushing } from './flushing.js'
-import { describePortal, describeStatement, extended, fetchRows, RawClient, run } from './raw-client.js'
+import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.ts'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import * as wire from '../../src/proxy/wire/index.ts'
+import { FLUSH, FRONT, parse, query, SYNC } from '../../src/proxy/wire/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { keepFlushing } from './flushing.ts'
+import { describePortal, describeStatement, extended, fetchRows, RawClient, run } from './raw-client.ts'
 
 const SCHEMA = `
   CREATE TABLE three AS SELECT generate_series(1, 3) AS n; CREATE TABLE notes (n int); CREATE TABLE loaded (n int);

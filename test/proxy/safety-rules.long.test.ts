@@ -1,11 +1,11 @@
 /** Rules of the proxy's router, one in each test. `npm run mutants` shows that a test fails without its rule. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { bind, execute, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
-import { keepFlushing } from './flushing.js'
-import { extended, RawClient } from './raw-client.js'
+import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { bind, execute, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.ts'
+import { keepFlushing } from './flushing.ts'
+import { extended, RawClient } from './raw-client.ts'
 
 const SCHEMA = `
   CREATE TABLE three AS SELECT generate_series(1, 3) AS n; CREATE TABLE notes (id int);

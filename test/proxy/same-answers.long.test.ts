@@ -1,13 +1,13 @@
 /** A client of the proxy gets what a direct connection of the same age gets, whatever happens on the servers meanwhile. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { parse, query, SYNC } from '../../src/proxy/wire/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { portOf, until, withPort } from '../support/database.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
-import { keepFlushing } from './flushing.js'
-import { describeStatement, RawClient, run } from './raw-client.js'
+import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.ts'
+import { parse, query, SYNC } from '../../src/proxy/wire/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { portOf, until, withPort } from '../support/database.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
+import { keepFlushing } from './flushing.ts'
+import { describeStatement, RawClient, run } from './raw-client.ts'
 
 const USERS = ['plain', 'greeted', 'moved', 'added', 'locked']
 const ON_LOGIN = 'CREATE EVENT TRIGGER on_login ON login EXECUTE FUNCTION on_login()'

@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
-import { startProxy } from '../../src/proxy/in-process.js'
-import { openProxy, PROXY_DEFAULTS } from '../../src/proxy/open-proxy.js'
-import { startCluster } from '../../src/testing/index.js'
+import { startProxy } from '../../src/proxy/in-process.ts'
+import { openProxy, PROXY_DEFAULTS } from '../../src/proxy/open-proxy.ts'
+import { startCluster } from '../../src/testing/index.ts'
 
 async function logIn(url: string): Promise<string> {
   const client = new pg.Client(url)

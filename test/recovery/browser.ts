@@ -1,6 +1,6 @@
 /** One user of an application. It remembers its acknowledged writes, and compares every page with them. */
-import type { Application, Request, Response } from './applications.js'
-import type { Provider } from './provider.js'
+import type { Application, Request, Response } from './applications.ts'
+import type { Provider } from './provider.ts'
 
 let lastAuthor = 0
 

@@ -1,5 +1,5 @@
 /** The ways in which a provider's failover can go: a fault, and then four steps in some order. */
-import type { Provider } from './provider.js'
+import type { Provider } from './provider.ts'
 
 /** The servers, by their roles before the failover. */
 export interface Roles {

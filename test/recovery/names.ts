@@ -5,7 +5,7 @@
  * triple the process's socket traffic. Only other programs, such as PgBouncer, go through one.
  */
 import { Socket } from 'node:net'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
 
 export class Names {
   readonly #resolvers = new Map<number, () => number>()

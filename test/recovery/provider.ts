@@ -3,12 +3,12 @@
  * are no superusers.
  */
 import { createConnection } from 'mysql2/promise'
-import { grantsFor } from '../../src/engines/postgres/server/grants.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import type { Engine } from '../rules/table/servers.js'
-import { portOf, withPort } from '../support/database.js'
-import { CHEAP_LOGINS, type PgBouncer, startPgBouncer } from '../support/pgbouncer.js'
-import { Names } from './names.js'
+import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import type { Engine } from '../rules/table/servers.ts'
+import { portOf, withPort } from '../support/database.ts'
+import { CHEAP_LOGINS, type PgBouncer, startPgBouncer } from '../support/pgbouncer.ts'
+import { Names } from './names.ts'
 
 export type Name = 'writer' | 'reader'
 export type Urls = Readonly<Record<Name, string>>

@@ -1,10 +1,10 @@
 /** The browsers of one application. Their traffic never pauses, because an idle process would reconnect and hide a stuck state. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { PATIENCE_MS } from '../support/patience.js'
-import { until } from '../support/until.js'
-import type { Application } from './applications.js'
-import { Browser } from './browser.js'
-import type { Provider } from './provider.js'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { until } from '../support/until.ts'
+import type { Application } from './applications.ts'
+import { Browser } from './browser.ts'
+import type { Provider } from './provider.ts'
 
 const PAUSE_MS = 500
 /** A node that alternates between two servers lets some writes through, so one success proves nothing. */

@@ -1,10 +1,10 @@
 /** With commit wait, code that may write sees a commit that the replica lacks. Another program's stands for one that is still held. */
 import { expect, onTestFinished, test } from 'vitest'
-import { replica, stale } from '../../src/index.js'
-import { until } from '../support/until.js'
-import { DRIVERS } from './table/drivers.js'
-import { type Caller, type Cell, describeRule, type Exception, newId, REPLICA, Table } from './table/index.js'
-import { PATHS } from './table/paths.js'
+import { replica, stale } from '../../src/index.ts'
+import { until } from '../support/until.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { type Caller, type Cell, describeRule, type Exception, newId, REPLICA, Table } from './table/index.ts'
+import { PATHS } from './table/paths.ts'
 
 const POST = { method: 'POST' }
 

@@ -12,15 +12,15 @@
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../src/core/support/clock.js'
-import { portOf, SECRET, until } from '../support/database.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
-import { POLICY, type Send, sendersOf } from './consequences/senders.js'
-import { STATEMENTS, schema } from './consequences/statements.js'
-import { outcomeOf, WAITS_FOR_FAILOVER } from './outage.js'
-import { APPLICATIONS, type Application } from './table/applications.js'
-import { describeRule, REPLICA, type Servers } from './table/index.js'
+import { systemClock } from '../../src/core/support/clock.ts'
+import { portOf, SECRET, until } from '../support/database.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'
+import { POLICY, type Send, sendersOf } from './consequences/senders.ts'
+import { STATEMENTS, schema } from './consequences/statements.ts'
+import { outcomeOf, WAITS_FOR_FAILOVER } from './outage.ts'
+import { APPLICATIONS, type Application } from './table/applications.ts'
+import { describeRule, REPLICA, type Servers } from './table/index.ts'
 
 interface Cell {
   readonly kind: string

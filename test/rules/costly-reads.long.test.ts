@@ -1,7 +1,7 @@
 /** With the default guarantee, a costly read waits for a replica that lags by much less than the read takes. */
 import { expect, test } from 'vitest'
-import { until } from '../support/until.js'
-import { describeRule, newId, REPLICA, Table } from './table/index.js'
+import { until } from '../support/until.ts'
+import { describeRule, newId, REPLICA, Table } from './table/index.ts'
 
 const LAG_MS = 150
 const REPORT_SECONDS = 1

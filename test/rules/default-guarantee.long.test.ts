@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { memoryTokenStore } from '../../src/index.js'
-import { SECRET } from '../support/database.js'
-import { describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.js'
+import { memoryTokenStore } from '../../src/index.ts'
+import { SECRET } from '../support/database.ts'
+import { describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.ts'
 
 const DEFAULTS = { guarantee: undefined, secret: undefined }
 

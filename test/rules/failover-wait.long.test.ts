@@ -3,12 +3,12 @@ import pg from 'pg'
 import type { Sequelize } from 'sequelize'
 import type { DataSource } from 'typeorm'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import type { PostgresSession } from '../../src/engines/postgres/index.js'
-import { until } from '../support/database.js'
-import { lock, untilBlocked } from '../support/locks.js'
-import { expectDone, outcomeOf, stopPrimary, untilWaiting, WAITS_FOR_FAILOVER } from './outage.js'
-import { DRIVERS } from './table/drivers.js'
-import { type Caller, type Cell, describeRule, type Exception, newId, Table } from './table/index.js'
+import type { PostgresSession } from '../../src/engines/postgres/index.ts'
+import { until } from '../support/database.ts'
+import { lock, untilBlocked } from '../support/locks.ts'
+import { expectDone, outcomeOf, stopPrimary, untilWaiting, WAITS_FOR_FAILOVER } from './outage.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { type Caller, type Cell, describeRule, type Exception, newId, Table } from './table/index.ts'
 
 const POST = { method: 'POST' }
 /** `orders` has no key, so a write that runs twice shows. */

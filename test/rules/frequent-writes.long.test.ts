@@ -1,13 +1,13 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { appliedOn } from '../../src/index.js'
-import { whilePaused } from '../support/replicas.js'
-import { CollectedLog } from '../support/statement-log.js'
-import { until } from '../support/until.js'
-import { type Client, DRIVERS } from './table/drivers.js'
-import { type Cell, describeRule, newId, REPLICA, Table, User } from './table/index.js'
-import { ORM_NAMES, type Orm, openOrm } from './table/orm-transactions.js'
-import { sendersOf } from './table/senders.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { appliedOn } from '../../src/index.ts'
+import { whilePaused } from '../support/replicas.ts'
+import { CollectedLog } from '../support/statement-log.ts'
+import { until } from '../support/until.ts'
+import { type Client, DRIVERS } from './table/drivers.ts'
+import { type Cell, describeRule, newId, REPLICA, Table, User } from './table/index.ts'
+import { ORM_NAMES, type Orm, openOrm } from './table/orm-transactions.ts'
+import { sendersOf } from './table/senders.ts'
 
 /** The list has no values, so a statement is found by an alias. */
 const insert = (alias: string) => `INSERT INTO notes SELECT ${newId()} AS ${alias} FROM (SELECT 'private') AS one`

@@ -2,11 +2,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
 import { expect, test } from 'vitest'
-import { mysqlTokenStore } from '../../src/engines/mysql/index.js'
-import { postgresTokenStore, tidemark } from '../../src/engines/postgres/index.js'
-import { grantsFor } from '../../src/engines/postgres/server/grants.js'
-import { SECRET, until } from '../support/database.js'
-import { DRIVERS } from './table/drivers.js'
+import { mysqlTokenStore } from '../../src/engines/mysql/index.ts'
+import { postgresTokenStore, tidemark } from '../../src/engines/postgres/index.ts'
+import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { SECRET, until } from '../support/database.ts'
+import { DRIVERS } from './table/drivers.ts'
 import {
   type Cell,
   describeRule,
@@ -16,7 +16,7 @@ import {
   type Servers,
   Table,
   withoutReplicaReads,
-} from './table/index.js'
+} from './table/index.ts'
 
 const POOL_SIZE = 6
 /** Longer than a process trusts its last read of the token store's mark. */

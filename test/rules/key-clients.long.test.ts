@@ -4,12 +4,12 @@
  */
 
 import { beforeAll, describe, expect, test } from 'vitest'
-import { memoryTokenStore, type TokenStore } from '../../src/index.js'
-import { inside } from '../support/inside.js'
-import { afterChecks } from '../support/replicas.js'
-import { until } from '../support/until.js'
-import { describeRule, newId, REPLICA } from './table/index.js'
-import { openShop, openShops, type Path, type Shop, type Side } from './two-pools/shops.js'
+import { memoryTokenStore, type TokenStore } from '../../src/index.ts'
+import { inside } from '../support/inside.ts'
+import { afterChecks } from '../support/replicas.ts'
+import { until } from '../support/until.ts'
+import { describeRule, newId, REPLICA } from './table/index.ts'
+import { openShop, openShops, type Path, type Shop, type Side } from './two-pools/shops.ts'
 
 const headers = { authorization: 'Bearer key' }
 const insert = () => `INSERT INTO notes VALUES (${newId()})`

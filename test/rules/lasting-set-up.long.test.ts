@@ -3,12 +3,12 @@ import type { EventEmitter } from 'node:events'
 import type * as mysql from 'mysql2'
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { until } from '../support/until.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, newId, REPLICA, type Servers } from './table/index.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { until } from '../support/until.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, newId, REPLICA, type Servers } from './table/index.ts'
 
 /** A pool of one. */
 async function open(servers: Servers, options: object = {}): Promise<Tidemark> {

@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createPool } from 'mysql2/promise'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { memoryTokenStore } from '../../src/index.js'
-import { type Caller, type Cell, describeRule, type Exception, newId, REPLICA, type Servers, Table, User } from './table/index.js'
-import type { Together } from './table/table.js'
+import { memoryTokenStore } from '../../src/index.ts'
+import { type Caller, type Cell, describeRule, type Exception, newId, REPLICA, type Servers, Table, User } from './table/index.ts'
+import type { Together } from './table/table.ts'
 
 // Others commit several times within the lag, so the replica never has the primary's newest position. The bound of commit wait
 // is far above the lag, so that a busy machine cannot push the replica out of sync.

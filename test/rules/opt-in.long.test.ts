@@ -1,12 +1,12 @@
 /** `withOptions({ guarantee: 'read-your-writes' })` in real requests. The replica is paused throughout, and lacks a commit. */
 import DataLoader from 'dataloader'
 import { beforeAll, expect, test } from 'vitest'
-import { fencedCache, memoryCacheStore, primary, replica } from '../../src/index.js'
-import { afterChecks } from '../support/replicas.js'
-import type { Cell, CellRequestOptions } from './table/cell.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.js'
-import { type Sender, sendersOf } from './table/senders.js'
+import { fencedCache, memoryCacheStore, primary, replica } from '../../src/index.ts'
+import { afterChecks } from '../support/replicas.ts'
+import type { Cell, CellRequestOptions } from './table/cell.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.ts'
+import { type Sender, sendersOf } from './table/senders.ts'
 
 const OPT_IN = { guarantee: 'read-your-writes' } as const
 const EVENTUAL = { guarantee: 'eventual' } as const

@@ -1,12 +1,12 @@
 /** Caches and `db.eventual` hide no write from its author, and give no user's value to another. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { appliedOn, fencedCache, memoryCacheStore, NotAppliedError, primary, sessionCache } from '../../src/index.js'
-import { gate } from '../http/fixtures.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { until } from '../support/until.js'
-import { type Client, DRIVERS } from './table/drivers.js'
-import { describeRule, newId, REPLICA } from './table/index.js'
-import { type OpenOrm, openOrm } from './table/orm-transactions.js'
+import { appliedOn, fencedCache, memoryCacheStore, NotAppliedError, primary, sessionCache } from '../../src/index.ts'
+import { gate } from '../http/fixtures.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { until } from '../support/until.ts'
+import { type Client, DRIVERS } from './table/drivers.ts'
+import { describeRule, newId, REPLICA } from './table/index.ts'
+import { type OpenOrm, openOrm } from './table/orm-transactions.ts'
 
 const except = { PgBouncer: 'these rules stay within the process' }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { describeRule, newId, REPLICA, Table, withoutReplicaReads } from './table/index.js'
+import { describeRule, newId, REPLICA, Table, withoutReplicaReads } from './table/index.ts'
 
 describeRule('an author reads their own write', {}, servers => {
   test('from the primary while the replica lacks it, and from the replica afterwards', async () => {

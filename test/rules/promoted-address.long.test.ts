@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { portOf } from '../support/database.js'
-import { partsOf } from '../support/inside.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
-import { APPLICATIONS } from './table/applications.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, newId, REPLICA } from './table/index.js'
+import { portOf } from '../support/database.ts'
+import { partsOf } from '../support/inside.ts'
+import { tcpProxy } from '../support/tcp-proxy.ts'
+import { APPLICATIONS } from './table/applications.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, newId, REPLICA } from './table/index.ts'
 
 const PATIENT = { timeout: 90_000 }
 const except = { PgBouncer: 'the writer’s address is a TCP proxy here' }

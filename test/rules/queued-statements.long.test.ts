@@ -1,9 +1,9 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { partsOf } from '../support/inside.js'
-import { until } from '../support/until.js'
-import { APPLICATIONS } from './table/applications.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, newId, REPLICA, type Servers } from './table/index.js'
+import { partsOf } from '../support/inside.ts'
+import { until } from '../support/until.ts'
+import { APPLICATIONS } from './table/applications.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, newId, REPLICA, type Servers } from './table/index.ts'
 
 const PATIENT = { pollTimeoutMs: 20_000, idleAfterMs: 300_000 }
 const ONE_CONNECTION = { postgres: { max: 1 }, mysql: { connectionLimit: 1 } }

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres } from '../../src/engines/postgres/index.js'
-import { memoryTokenStore } from '../../src/index.js'
-import { PUBLIC, Visitor } from '../http/visitor.js'
-import { configOf, NEVER_STUCK, until } from '../support/database.js'
-import { describeRule, newId, REPLICA } from './table/index.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres } from '../../src/engines/postgres/index.ts'
+import { memoryTokenStore } from '../../src/index.ts'
+import { PUBLIC, Visitor } from '../http/visitor.ts'
+import { configOf, NEVER_STUCK, until } from '../support/database.ts'
+import { describeRule, newId, REPLICA } from './table/index.ts'
 
 type Flow = (visitor: Visitor) => Promise<unknown>
 

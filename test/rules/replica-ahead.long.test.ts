@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { holdCommits, showOnReplicaOnly } from '../support/held-commits.js'
-import { describeRule, type Exception, newId, Table } from './table/index.js'
+import { holdCommits, showOnReplicaOnly } from '../support/held-commits.ts'
+import { describeRule, type Exception, newId, Table } from './table/index.ts'
 
 const doesNotAskPrimary: Exception = ({ mode }) =>
   (mode === 'sessions' || mode === 'outside a session') && 'read-your-writes is chosen to do without the primary'

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import { faketimeMissing, restartWithClock } from '../support/fake-clock.js'
-import { statusFindings } from '../support/status-findings.js'
-import { until } from '../support/until.js'
-import { describeRule, newId, REPLICA, Table, withoutReplicaReads } from './table/index.js'
+import { faketimeMissing, restartWithClock } from '../support/fake-clock.ts'
+import { statusFindings } from '../support/status-findings.ts'
+import { until } from '../support/until.ts'
+import { describeRule, newId, REPLICA, Table, withoutReplicaReads } from './table/index.ts'
 
 const schema = (engine: string) => [
   `CREATE TABLE logins (id int PRIMARY KEY, expires_at ${engine === 'mysql' ? 'timestamp(6)' : 'timestamptz'})`,

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
-import { fastest } from '../../src/index.js'
-import { until } from '../support/database.js'
-import type { ApplicationKind } from './table/applications.js'
+import { fastest } from '../../src/index.ts'
+import { until } from '../support/database.ts'
+import type { ApplicationKind } from './table/applications.ts'
 import {
   type Caller,
   type Cell,
@@ -13,8 +13,8 @@ import {
   Table,
   User,
   withoutReplicaReads,
-} from './table/index.js'
-import type { Together } from './table/table.js'
+} from './table/index.ts'
+import type { Together } from './table/table.ts'
 
 const REPLICAS = ['replica-1', 'replica-2']
 const HOUR_MS = 3_600_000

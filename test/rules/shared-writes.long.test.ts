@@ -1,16 +1,16 @@
 /** The replica is paused and lacks a commit, so a read stays there only if the token store allows it. */
 import { AsyncResource } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { mysqlTokenStore } from '../../src/engines/mysql/index.js'
-import { postgresTokenStore, type Tidemark } from '../../src/engines/postgres/index.js'
-import { memoryTokenStore } from '../../src/index.js'
-import { gate } from '../http/fixtures.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { whilePaused } from '../support/replicas.js'
-import { until } from '../support/until.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, newId, REPLICA, Table, User } from './table/index.js'
-import { ORM_NAMES, openOrm } from './table/orm-transactions.js'
+import { mysqlTokenStore } from '../../src/engines/mysql/index.ts'
+import { postgresTokenStore, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { memoryTokenStore } from '../../src/index.ts'
+import { gate } from '../http/fixtures.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { whilePaused } from '../support/replicas.ts'
+import { until } from '../support/until.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, newId, REPLICA, Table, User } from './table/index.ts'
+import { ORM_NAMES, openOrm } from './table/orm-transactions.ts'
 
 const insert = (id: number) => `INSERT INTO notes VALUES (${id})`
 

@@ -1,12 +1,12 @@
 /** A read-only transaction that keeps its snapshot cannot leave a replica. With default options it must work all the same. */
 import { expect, onTestFinished, test } from 'vitest'
-import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
-import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { until } from '../support/until.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, REPLICA } from './table/index.js'
-import { Site } from './table/site.js'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { until } from '../support/until.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, REPLICA } from './table/index.ts'
+import { Site } from './table/site.ts'
 
 const BEGINNINGS = {
   postgres: {

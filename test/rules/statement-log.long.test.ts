@@ -1,13 +1,13 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { defineRung } from '../../src/core/routing/ladder.js'
-import { appliedOn, primary } from '../../src/index.js'
-import { SYNC } from '../../src/proxy/wire/index.js'
-import { extended, RawClient } from '../proxy/raw-client.js'
-import { whilePaused } from '../support/replicas.js'
-import { CollectedLog, type Line } from '../support/statement-log.js'
-import { until } from '../support/until.js'
-import { type Caller, type Cell, describeRule, newId, REPLICA, Table, withoutReplicaReads } from './table/index.js'
-import { sendersOf } from './table/senders.js'
+import { defineRung } from '../../src/core/routing/ladder.ts'
+import { appliedOn, primary } from '../../src/index.ts'
+import { SYNC } from '../../src/proxy/wire/index.ts'
+import { extended, RawClient } from '../proxy/raw-client.ts'
+import { whilePaused } from '../support/replicas.ts'
+import { CollectedLog, type Line } from '../support/statement-log.ts'
+import { until } from '../support/until.ts'
+import { type Caller, type Cell, describeRule, newId, REPLICA, Table, withoutReplicaReads } from './table/index.ts'
+import { sendersOf } from './table/senders.ts'
 
 /** `wait()` would skip a replica that is paused. */
 const ALWAYS_WAITS = defineRung({ name: 'wait', fenced: true, step: () => ({ kind: 'wait', budgetMs: 20 }) })

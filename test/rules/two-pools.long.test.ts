@@ -1,15 +1,15 @@
 /** `db.primary.pool` and `db.replica.pool` in real requests. The replica is paused throughout, and lacks a commit. */
 
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { collect } from '../support/failover.js'
-import { inside } from '../support/inside.js'
-import { afterChecks } from '../support/replicas.js'
-import { until } from '../support/until.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, newId, REPLICA } from './table/index.js'
-import type { Engine } from './table/servers.js'
-import type { RequestOptions } from './table/site.js'
-import { openShop, openShops, type Path, type Shop, type Side } from './two-pools/shops.js'
+import { collect } from '../support/failover.ts'
+import { inside } from '../support/inside.ts'
+import { afterChecks } from '../support/replicas.ts'
+import { until } from '../support/until.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, newId, REPLICA } from './table/index.ts'
+import type { Engine } from './table/servers.ts'
+import type { RequestOptions } from './table/site.ts'
+import { openShop, openShops, type Path, type Shop, type Side } from './two-pools/shops.ts'
 
 const POST = { method: 'POST' }
 const insert = () => `INSERT INTO notes VALUES (${newId()})`

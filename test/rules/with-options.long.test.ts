@@ -1,11 +1,11 @@
 /** The replica is paused throughout. Prisma is in `test/examples/stacks/prisma-options.ts`, since it needs a generated client. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { RoutingOptions } from '../../src/engines/postgres/index.js'
-import { appliedOn, COMMITTED, fencedCache, memoryCacheStore, primary, replica, stale } from '../../src/index.js'
-import { afterChecks } from '../support/replicas.js'
-import { DRIVERS } from './table/drivers.js'
-import { type Caller, describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.js'
-import { type Sender, sendersOf } from './table/senders.js'
+import type { RoutingOptions } from '../../src/engines/postgres/index.ts'
+import { appliedOn, COMMITTED, fencedCache, memoryCacheStore, primary, replica, stale } from '../../src/index.ts'
+import { afterChecks } from '../support/replicas.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { type Caller, describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.ts'
+import { type Sender, sendersOf } from './table/senders.ts'
 
 const ANY_LAG = { maxLagMs: 600_000 }
 const LATEST = { guarantee: 'latest' } as const

@@ -1,8 +1,8 @@
 import { afterEach, expect, onTestFinished, test } from 'vitest'
-import { appliedOn, type WritePolicy } from '../../src/index.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { DRIVERS } from './table/drivers.js'
-import { describeRule, type Exception, newId, REPLICA, Table } from './table/index.js'
+import { appliedOn, type WritePolicy } from '../../src/index.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { DRIVERS } from './table/drivers.ts'
+import { describeRule, type Exception, newId, REPLICA, Table } from './table/index.ts'
 
 const except: Exception = ({ path }) => path === 'proxy' && 'the proxy has no write policies'
 

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import type { InstalledExample } from '../examples/install-example.js'
+import type { InstalledExample } from '../examples/install-example.ts'
 
 export type Runtime = 'node' | 'bun' | 'deno'
 

@@ -1,6 +1,6 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { type InstalledExample, PROJECT } from '../examples/install-example.js'
+import { type InstalledExample, PROJECT } from '../examples/install-example.ts'
 
 /** Saves the page's code block whose first line is a comment with the file's name. `edit` changes the code first. */
 export async function copyFromManual(

@@ -1,5 +1,5 @@
 /** A primary and a replica with the table `events`. Both count the statements that they run. */
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
 
 export interface CountingServers {
   readonly cluster: Cluster

@@ -2,10 +2,10 @@
 import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../examples/install-example.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { runSql } from '../support/objects-page.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../examples/install-example.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { runSql } from '../support/objects-page.ts'
 
 const FOLDER = join(import.meta.dirname, 'migrations')
 const OLDER = ['MikroORM 6', "MikroORM 6's schema tools"]

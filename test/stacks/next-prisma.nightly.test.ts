@@ -3,12 +3,12 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../examples/install-example.js'
-import { SECRET } from '../support/database.js'
-import { describeFlavor } from '../support/mysql-flavors.js'
-import { copyFromManual } from './copy-from-manual.js'
-import { type Served, serve } from './serve.js'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../examples/install-example.ts'
+import { SECRET } from '../support/database.ts'
+import { describeFlavor } from '../support/mysql-flavors.ts'
+import { copyFromManual } from './copy-from-manual.ts'
+import { type Served, serve } from './serve.ts'
 
 const SLOW = { timeout: INSTALL_TIMEOUT_MS }
 const START = { timeout: 60_000 }

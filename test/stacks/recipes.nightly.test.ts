@@ -4,13 +4,13 @@
  */
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { Stats } from '../../src/core/events/stats.js'
-import { Browser } from '../examples/browser.js'
-import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../examples/install-example.js'
-import { SECRET, until } from '../support/database.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { build, type Runtime, start } from './application.js'
-import { type CountingServers, startMysql, startPostgres } from './counting-servers.js'
+import type { Stats } from '../../src/core/events/stats.ts'
+import { Browser } from '../examples/browser.ts'
+import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../examples/install-example.ts'
+import { SECRET, until } from '../support/database.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { build, type Runtime, start } from './application.ts'
+import { type CountingServers, startMysql, startPostgres } from './counting-servers.ts'
 
 /** `module` is a file of `app/src/stacks`. */
 type Stack = readonly [name: string, module: string, runtime?: Runtime]

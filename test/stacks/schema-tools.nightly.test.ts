@@ -3,9 +3,9 @@ import { execFile } from 'node:child_process'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { INSTALL_TIMEOUT_MS, installDependencies } from '../examples/install-example.js'
-import { CREATE_APP, createAllObjects, createDatabase, filterFor, runSql } from '../support/objects-page.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { INSTALL_TIMEOUT_MS, installDependencies } from '../examples/install-example.ts'
+import { CREATE_APP, createAllObjects, createDatabase, filterFor, runSql } from '../support/objects-page.ts'
 
 /** For each tool: the files of a project with the table `notes`, and Node's arguments to push it to the database. */
 const TOOLS = {

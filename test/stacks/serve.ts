@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { onTestFinished } from 'vitest'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { Browser } from '../examples/browser.js'
-import type { InstalledExample } from '../examples/install-example.js'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { Browser } from '../examples/browser.ts'
+import type { InstalledExample } from '../examples/install-example.ts'
 
 export interface Served {
   newBrowser(): Browser

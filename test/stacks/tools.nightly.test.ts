@@ -2,12 +2,12 @@
 import { cp, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample, PROJECT } from '../examples/install-example.js'
-import { SECRET } from '../support/database.js'
-import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { copyFromManual } from './copy-from-manual.js'
-import { serve } from './serve.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample, PROJECT } from '../examples/install-example.ts'
+import { SECRET } from '../support/database.ts'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { copyFromManual } from './copy-from-manual.ts'
+import { serve } from './serve.ts'
 
 const FRAMEWORKS = 'examples/frameworks.md'
 /** A library that ignores Tidemark's pool connects to the driver's default address. There it asks for this missing database. */

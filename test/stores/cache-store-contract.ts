@@ -1,8 +1,8 @@
 /** What every cache store promises (`CacheStore`), as tests. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { CacheStore } from '../../src/core/cache/cache-store.js'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { until } from '../support/database.js'
+import type { CacheStore } from '../../src/core/cache/cache-store.ts'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { until } from '../support/database.ts'
 
 export interface CacheStoreKind {
   /** Two handles on one store, as two processes would have. */

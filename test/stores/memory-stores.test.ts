@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { memoryCacheStore } from '../../src/core/cache/cache-store.js'
-import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { describeCacheStore } from './cache-store-contract.js'
-import { describeTokenStore } from './token-store-contract.js'
+import { memoryCacheStore } from '../../src/core/cache/cache-store.ts'
+import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { describeCacheStore } from './cache-store-contract.ts'
+import { describeTokenStore } from './token-store-contract.ts'
 
 describeTokenStore('memoryTokenStore', { open: async options => memoryTokenStore(options) })
 

@@ -1,12 +1,12 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { Position } from '../../src/core/position/position.js'
-import type { TokenStore } from '../../src/core/store/token-store.js'
-import { ConfigurationError } from '../../src/core/support/errors.js'
-import { type PrimaryQuery, postgresTokenStore } from '../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { describeTokenStore } from './token-store-contract.js'
+import { Position } from '../../src/core/position/position.ts'
+import type { TokenStore } from '../../src/core/store/token-store.ts'
+import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { type PrimaryQuery, postgresTokenStore } from '../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { describeTokenStore } from './token-store-contract.ts'
 
 const A1 = Position.at('a', 1n)
 const A9 = Position.at('a', 9n)

@@ -1,16 +1,16 @@
 /** A writer and a reader share a Redis store, which is killed and restarted. Then the primary is replaced. */
 import { Redis } from 'ioredis'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import * as mysql from '../../src/engines/mysql/index.js'
-import * as postgres from '../../src/engines/postgres/index.js'
-import { redisTokenStore } from '../../src/stores/redis/index.js'
-import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
-import { NEVER_STUCK, SECRET } from '../support/database.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { type RedisServer, redisMissing, startRedis } from '../support/redis-server.js'
-import { whilePaused } from '../support/replicas.js'
-import { until } from '../support/until.js'
+import * as mysql from '../../src/engines/mysql/index.ts'
+import * as postgres from '../../src/engines/postgres/index.ts'
+import { redisTokenStore } from '../../src/stores/redis/index.ts'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
+import { NEVER_STUCK, SECRET } from '../support/database.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { type RedisServer, redisMissing, startRedis } from '../support/redis-server.ts'
+import { whilePaused } from '../support/replicas.ts'
+import { until } from '../support/until.ts'
 
 describe.skipIf(redisMissing !== undefined)('writes that are shared through Redis', () => {
   describe('on PostgreSQL', () => describeFaults('postgres', () => startCluster({ replicas: 2 })))

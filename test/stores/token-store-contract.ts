@@ -1,8 +1,8 @@
 /** What every token store promises (`TokenStore`), as tests. */
 import * as fc from 'fast-check'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { Position } from '../../src/core/position/position.js'
-import type { TokenStore } from '../../src/core/store/token-store.js'
+import { Position } from '../../src/core/position/position.ts'
+import type { TokenStore } from '../../src/core/store/token-store.ts'
 
 export interface StoreOptions {
   readonly maxUsers?: number

@@ -1,8 +1,8 @@
 /** One user of one strategy, who writes through one process and reads through another. */
 import { randomUUID } from 'node:crypto'
 import { expect } from 'vitest'
-import { until } from '../support/until.js'
-import { type AppProcess, Device, type Page } from './site.js'
+import { until } from '../support/until.ts'
+import { type AppProcess, Device, type Page } from './site.ts'
 
 export interface Row {
   readonly strategy: string

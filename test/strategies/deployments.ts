@@ -1,11 +1,11 @@
 /** The rows of the table, and the servers that they share. */
-import { PRESET_NAMES, PRESETS } from '../../src/core/routing/presets.js'
-import { isQuorum, quorum } from '../../src/core/routing/quorum.js'
-import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.js'
-import { type Cluster, type startCluster, startRegions } from '../../src/testing/index.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import type { Row } from './author.js'
-import { CREATE_PHOTOS, startProcess } from './site.js'
+import { PRESET_NAMES, PRESETS } from '../../src/core/routing/presets.ts'
+import { isQuorum, quorum } from '../../src/core/routing/quorum.ts'
+import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.ts'
+import { type Cluster, type startCluster, startRegions } from '../../src/testing/index.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import type { Row } from './author.ts'
+import { CREATE_PHOTOS, startProcess } from './site.ts'
 
 export interface Deployment {
   /** The cluster that takes the writes, and has the faults. */

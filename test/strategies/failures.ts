@@ -1,14 +1,14 @@
 /** The columns of the table. Each fault happens once, for all strategies of a deployment. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { TOKEN_COOKIE_SECONDS } from '../../src/http/cookies/cookies.js'
-import { PATIENCE_MS } from '../support/patience.js'
-import { until } from '../support/until.js'
-import { Author } from './author.js'
-import type { Deployment } from './deployments.js'
-import { ALL_REPLICAS_LAG, expectCellUnderLag } from './lagging-replicas.js'
-import { manualCell } from './manual-table.js'
-import { skipTime } from './site.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { TOKEN_COOKIE_SECONDS } from '../../src/http/cookies/cookies.ts'
+import { PATIENCE_MS } from '../support/patience.ts'
+import { until } from '../support/until.ts'
+import { Author } from './author.ts'
+import type { Deployment } from './deployments.ts'
+import { ALL_REPLICAS_LAG, expectCellUnderLag } from './lagging-replicas.ts'
+import { manualCell } from './manual-table.ts'
+import { skipTime } from './site.ts'
 
 type ForEachAuthor = (work: (author: Author) => Promise<unknown>) => Promise<unknown>
 

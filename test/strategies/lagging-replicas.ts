@@ -1,11 +1,11 @@
 /** The table's column in which the presets differ: what happens to a write and its next read while no replica applies it. */
 import { randomUUID } from 'node:crypto'
 import { expect, onTestFinished } from 'vitest'
-import { SESSION_CACHE } from '../../src/core/routing/outcome-of.js'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { NotAppliedError } from '../../src/index.js'
-import { Author, type Row } from './author.js'
-import type { Deployment } from './deployments.js'
+import { SESSION_CACHE } from '../../src/core/routing/outcome-of.ts'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { NotAppliedError } from '../../src/index.ts'
+import { Author, type Row } from './author.ts'
+import type { Deployment } from './deployments.ts'
 
 export const ALL_REPLICAS_LAG = 'All replicas lag'
 

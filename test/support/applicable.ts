@@ -1,5 +1,5 @@
 import { afterAll, describe, test } from 'vitest'
-import type { TestFramework } from '../../src/testing/index.js'
+import type { TestFramework } from '../../src/testing/index.ts'
 
 /** Vitest for `testEngine`, without the tests of a capability that the engine lacks. Here a skip means a missing server. */
 export const ONLY_APPLICABLE: TestFramework = {

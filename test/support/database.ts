@@ -1,10 +1,10 @@
-import { DATABASE_DEFAULTS } from '../../src/core/database/database-config.js'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
-import { fastest } from '../../src/index.js'
-import type { Cluster } from '../../src/testing/index.js'
-import { PATIENCE_MS } from './patience.js'
+import { DATABASE_DEFAULTS } from '../../src/core/database/database-config.ts'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.ts'
+import { fastest } from '../../src/index.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import { PATIENCE_MS } from './patience.ts'
 
-export { until } from './until.js'
+export { until } from './until.ts'
 
 export const SECRET = 'a secret that only the tests know'
 

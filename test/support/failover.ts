@@ -1,8 +1,8 @@
 /** Shared helpers of the failover tests: a time limit for hanging calls, collected events, and authors who read their own writes. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
-import type { Events } from '../../src/index.js'
-import { PATIENCE_MS } from './patience.js'
+import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.ts'
+import type { Events } from '../../src/index.ts'
+import { PATIENCE_MS } from './patience.ts'
 
 export async function settled<T>(work: Promise<T>, what: string, limitMs = PATIENCE_MS): Promise<T> {
   let timer: NodeJS.Timeout | undefined

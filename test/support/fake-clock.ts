@@ -4,7 +4,7 @@ import { chmodSync, mkdtempDisposableSync, renameSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { vi } from 'vitest'
-import type { Cluster } from '../../src/testing/index.js'
+import type { Cluster } from '../../src/testing/index.ts'
 
 const library = spawnSync('faketime', ['-m', '-f', '+0', 'printenv', 'LD_PRELOAD'], { encoding: 'utf8' }).stdout?.trim()
 

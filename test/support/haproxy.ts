@@ -3,9 +3,9 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { chmodSync, existsSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { delimiter, join } from 'node:path'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { until } from './database.js'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { until } from './database.ts'
 
 const program = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin']
   .map(directory => join(directory, 'haproxy'))

@@ -1,6 +1,6 @@
 /** Lets a primary's commits wait for a synchronous standby that does not exist. */
-import type { Cluster } from '../../src/testing/index.js'
-import { until } from './until.js'
+import type { Cluster } from '../../src/testing/index.ts'
+import { until } from './until.ts'
 
 type Flavor = 'postgres' | 'mysql' | 'mariadb'
 

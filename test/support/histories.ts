@@ -1,5 +1,5 @@
 /** A short notation for histories. By default, operations follow each other, and each takes a millisecond. */
-import type { HistoryRecord, OperationRecord, ReadValue, WrittenValue } from '../../src/testing/index.js'
+import type { HistoryRecord, OperationRecord, ReadValue, WrittenValue } from '../../src/testing/index.ts'
 
 export type Extra = Partial<Omit<OperationRecord, 'type' | 'session' | 'reads' | 'writes'>>
 

@@ -1,9 +1,9 @@
 import { hasSubscribers } from 'node:diagnostics_channel'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from './database.js'
-import { collect } from './failover.js'
-import { watchForLeaks } from './leaks.js'
+import { type Cluster, startCluster } from '../../src/testing/index.ts'
+import { openDatabase } from './database.ts'
+import { collect } from './failover.ts'
+import { watchForLeaks } from './leaks.ts'
 
 let cluster: Cluster
 beforeAll(async () => {

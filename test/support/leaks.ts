@@ -2,10 +2,10 @@
 import { type Channel, type ChannelListener, channel } from 'node:diagnostics_channel'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect } from 'vitest'
-import { SimulatedNode } from '../../proof/simulated/simulated-node.js'
-import { Database } from '../../src/core/database/database.js'
-import type { Events } from '../../src/core/events/events.js'
-import { until } from './until.js'
+import { SimulatedNode } from '../../proof/simulated/simulated-node.ts'
+import { Database } from '../../src/core/database/database.ts'
+import type { Events } from '../../src/core/events/events.ts'
+import { until } from './until.ts'
 
 const EVENTS: readonly (keyof Events)[] = [
   'tidemark:read',

@@ -1,8 +1,8 @@
 /** Keeps statements in flight on the primary, behind a table lock. */
 import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
-import type { Cluster } from '../../src/testing/index.js'
-import { until } from './until.js'
+import type { Cluster } from '../../src/testing/index.ts'
+import { until } from './until.ts'
 
 interface Servers {
   readonly cluster: Cluster

@@ -2,8 +2,8 @@
  * A small replicated store with clients: one log, lagging replicas, failovers that cut the log, and correct fences. With a fault, it
  * breaks exactly one rule. So it shows whether a checker names the right rule.
  */
-import type { HistoryRecord, RuleName } from '../../src/testing/index.js'
-import { Script } from './histories.js'
+import type { HistoryRecord, RuleName } from '../../src/testing/index.ts'
+import { Script } from './histories.ts'
 
 export const KEYS = ['x', 'y', 'z'] as const
 export const SESSIONS = ['ada', 'bob', 'cleo'] as const

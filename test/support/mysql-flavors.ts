@@ -1,7 +1,7 @@
 /** Runs tests on MySQL and on MariaDB, as far as they are installed. */
 import { describe } from 'vitest'
-import { FLAVORS, type MysqlFlavor } from '../../src/testing/mysql/flavors.js'
-import { locateProgram } from '../../src/testing/mysql/mysql-program.js'
+import { FLAVORS, type MysqlFlavor } from '../../src/testing/mysql/flavors.ts'
+import { locateProgram } from '../../src/testing/mysql/mysql-program.ts'
 
 /** The time limit for a hook that starts a cluster. */
 export const MYSQL_START_MS = 200_000

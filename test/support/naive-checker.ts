@@ -2,7 +2,7 @@
  * The rules of `checkHistory` as one would write them down: every pair of operations is compared, and every line of versions
  * walked. Quadratic and worse, shares nothing with the real one, and is there to be compared with it.
  */
-import type { HistoryRecord, OperationRecord } from '../../src/testing/index.js'
+import type { HistoryRecord, OperationRecord } from '../../src/testing/index.ts'
 
 type CaseResult = 'holds' | 'violated' | 'undecided'
 

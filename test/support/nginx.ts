@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { until } from './database.js'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { until } from './database.ts'
 
 const PROGRAM = '/usr/sbin/nginx'
 

@@ -2,14 +2,14 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import pg from 'pg'
-import { postgresTokenStore, tidemark } from '../../src/engines/postgres/index.js'
-import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.js'
-import { authQueryGrantsFor } from '../../src/engines/postgres/server/auth-query-grants.js'
-import { grantsFor } from '../../src/engines/postgres/server/grants.js'
-import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
-import type { Cluster } from '../../src/testing/index.js'
-import { SECRET, until } from './database.js'
-import { PATIENCE_MS } from './patience.js'
+import { postgresTokenStore, tidemark } from '../../src/engines/postgres/index.ts'
+import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.ts'
+import { authQueryGrantsFor } from '../../src/engines/postgres/server/auth-query-grants.ts'
+import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import { SECRET, until } from './database.ts'
+import { PATIENCE_MS } from './patience.ts'
 
 export const PAGE = readFileSync(join(import.meta.dirname, '../../docs/operation/objects.md'), 'utf8')
 

@@ -1,12 +1,12 @@
 /** The part of a database behind `withOptions()`, without servers. */
-import { OperatorLog } from '../../src/core/events/operator-log.js'
-import { Session } from '../../src/core/session/session.js'
-import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import { TokenCodec } from '../../src/core/token/codec.js'
-import { OptionsCalls } from '../../src/engines/sql/options/options-calls.js'
-import type { RoutingOptions } from '../../src/engines/sql/options/routing-options.js'
-import { COMMITTED, primary, replica } from '../../src/index.js'
-import { newCluster, SECRET } from '../core/fixtures.js'
+import { OperatorLog } from '../../src/core/events/operator-log.ts'
+import { Session } from '../../src/core/session/session.ts'
+import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { TokenCodec } from '../../src/core/token/codec.ts'
+import { OptionsCalls } from '../../src/engines/sql/options/options-calls.ts'
+import type { RoutingOptions } from '../../src/engines/sql/options/routing-options.ts'
+import { COMMITTED, primary, replica } from '../../src/index.ts'
+import { newCluster, SECRET } from '../core/fixtures.ts'
 
 export function newOptionsCalls({ ladder = [replica(), primary()], writePolicy = COMMITTED, replacesPrimary = false } = {}) {
   const lines: string[] = []

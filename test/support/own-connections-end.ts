@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
-import { type Clock, systemClock } from '../../src/core/support/clock.js'
-import { until } from './database.js'
+import { type Clock, systemClock } from '../../src/core/support/clock.ts'
+import { until } from './database.ts'
 
 interface Database {
   session(): { query(text: string): Promise<unknown> }

@@ -1,7 +1,7 @@
 /** A load for switchovers, on either engine. Requests arrive at a fixed pace, whether or not the earlier ones have ended. */
 import { expect } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { until } from './database.js'
+import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { until } from './database.ts'
 
 /** It has no key, so a write that is sent twice shows. */
 export const ORDERS = 'CREATE TABLE orders (id int)'

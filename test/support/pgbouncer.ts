@@ -4,9 +4,9 @@ import { chmodSync, existsSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { delimiter, join } from 'node:path'
 import pg from 'pg'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { portOf, until, withPort } from './database.js'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { portOf, until, withPort } from './database.ts'
 
 const program = [
   ...(process.env.PGBOUNCER ? [process.env.PGBOUNCER] : []),

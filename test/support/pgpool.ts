@@ -3,10 +3,10 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
-import { freePort } from '../../src/testing/network/free-port.js'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { portOf, until, withPort } from './database.js'
-import type { Settings } from './pgbouncer.js'
+import { freePort } from '../../src/testing/network/free-port.ts'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { portOf, until, withPort } from './database.ts'
+import type { Settings } from './pgbouncer.ts'
 
 const program = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin'].map(each => join(each, 'pgpool')).find(existsSync)
 

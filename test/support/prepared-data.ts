@@ -20,11 +20,11 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { copyTree } from '../../src/testing/copy-tree.js'
-import type * as MysqlFiles from '../../src/testing/mysql/mysql-files.js'
-import type * as ClusterFiles from '../../src/testing/postgres/cluster-files.js'
-import type { ServerEnvironment } from '../../src/testing/postgres/postgres-server.js'
-import { serverEnvironment } from '../../src/testing/test-server.js'
+import { copyTree } from '../../src/testing/copy-tree.ts'
+import type * as MysqlFiles from '../../src/testing/mysql/mysql-files.ts'
+import type * as ClusterFiles from '../../src/testing/postgres/cluster-files.ts'
+import type { ServerEnvironment } from '../../src/testing/postgres/postgres-server.ts'
+import { serverEnvironment } from '../../src/testing/test-server.ts'
 
 const TEMPORARY = join(import.meta.dirname, '..', '..', '.tmp')
 

@@ -5,9 +5,9 @@
  * does not prevent that. The primary keeps logging by itself, for example when a read prunes a page, and such a record may
  * reach only one replica in time. So the other replicas stop receiving first, and the successor then gets all that they have.
  */
-import type { Cluster } from '../../src/testing/index.js'
-import { postgres } from '../../src/verify/engines/postgres.js'
-import { until } from './until.js'
+import type { Cluster } from '../../src/testing/index.ts'
+import { postgres } from '../../src/verify/engines/postgres.ts'
+import { until } from './until.ts'
 
 /** Kills the primary. Afterwards `successor` has all the log that any running replica has. */
 export function killPrimary(cluster: Cluster, { successor }: { readonly successor: string }): Promise<void> {

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
-import { freePort } from '../../src/testing/network/free-port.js'
+import { freePort } from '../../src/testing/network/free-port.ts'
 
 const PORT_ATTEMPTS = 20
 const START_TIMEOUT_MS = 10_000

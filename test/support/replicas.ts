@@ -1,8 +1,8 @@
 /** Decides what a replica has, and whether it serves a read, independently of the machine's speed. */
-import type { Outcome } from '../../src/index.js'
-import type { Cluster } from '../../src/testing/index.js'
-import { collect } from './failover.js'
-import { until } from './until.js'
+import type { Outcome } from '../../src/index.ts'
+import type { Cluster } from '../../src/testing/index.ts'
+import { collect } from './failover.ts'
+import { until } from './until.ts'
 
 /** Runs `work` while the replicas apply nothing. Afterwards they have caught up, even if `work` has failed. */
 export async function whilePaused<T>(cluster: Cluster, work: () => Promise<T>, replicas = cluster.replicas): Promise<T> {

@@ -5,9 +5,9 @@ import type { AddressInfo } from 'node:net'
 import type { Pool as MysqlPool } from 'mysql2'
 import type pg from 'pg'
 import { onTestFinished } from 'vitest'
-import { Tidemark as Mysql } from '../../src/engines/mysql/index.js'
-import { Tidemark as Postgres } from '../../src/engines/postgres/index.js'
-import type { Servers } from '../orm/servers.js'
+import { Tidemark as Mysql } from '../../src/engines/mysql/index.ts'
+import { Tidemark as Postgres } from '../../src/engines/postgres/index.ts'
+import type { Servers } from '../orm/servers.ts'
 
 export type Row = Record<string, unknown>
 

@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from '../../src/core/support/clock.js'
+import { type Clock, systemClock } from '../../src/core/support/clock.ts'
 
 const SLOWER = 10
 

@@ -1,6 +1,6 @@
 /** Switches the log of `NODE_DEBUG=tidemark` on in this process, and collects its lines. */
-import { statementLog } from '../../src/core/events/statement-log.js'
-import { until } from './until.js'
+import { statementLog } from '../../src/core/events/statement-log.ts'
+import { until } from './until.ts'
 
 const LINE = /^(?<origin>.+?) {2,}(?<server>\S.*?) {2,}\d+\.\d ms {2}(?<notes>.*?) {2,}(?<text>\S.*)$/
 

@@ -1,4 +1,4 @@
-import { Observer } from '../../src/cli/status/observer.js'
+import { Observer } from '../../src/cli/status/observer.ts'
 
 /** What `tidemark status` finds while these databases are busy, a line for each finding. */
 export async function statusFindings(urls: readonly string[], busy: readonly { wake(): Promise<void> }[]): Promise<string> {

@@ -4,9 +4,9 @@ import { chmodSync, readFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream'
-import { createWorkspace } from '../../src/testing/workspace.js'
-import { portOf, withPort } from './database.js'
-import { startPgBouncer } from './pgbouncer.js'
+import { createWorkspace } from '../../src/testing/workspace.ts'
+import { portOf, withPort } from './database.ts'
+import { startPgBouncer } from './pgbouncer.ts'
 
 export const tlsMissing = spawnSync('openssl', ['version']).status !== 0
 

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { PATIENCE_MS } from './patience.js'
+import { PATIENCE_MS } from './patience.ts'
 
 const MIN_PAUSE_MS = 5
 const MAX_PAUSE_MS = 50

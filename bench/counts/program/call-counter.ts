@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
 import { Session } from 'node:inspector/promises'
-import type { FunctionCalls } from '../protocol.js'
+import type { FunctionCalls } from '../protocol.ts'
 
 const BUNDLE = new URL('./', import.meta.resolve('tidemark')).href
 /** The bundler puts such a comment before each module. */

@@ -1,12 +1,12 @@
 /** Counts the rows for one build, one operation at a time. Tidemark's time passes only between two batches, or for a poll. */
-import type { Arguments, Counts, CountsByRow, RowName } from '../protocol.js'
-import { allocatedBytes } from './allocated-bytes.js'
-import { CallCounter } from './call-counter.js'
-import type { Subject } from './subjects.js'
+import type { Arguments, Counts, CountsByRow, RowName } from '../protocol.ts'
+import { allocatedBytes } from './allocated-bytes.ts'
+import { CallCounter } from './call-counter.ts'
+import type { Subject } from './subjects.ts'
 
 // V8 counts reliably only in code that is loaded after the counter has started.
-const { advance, stopTime, untilAnswered } = await import('./stepped-time.js')
-const { openDefault, openPool, openSite, outsideWriter, POLL_INTERVAL_MS, ROUTES } = await import('./subjects.js')
+const { advance, stopTime, untilAnswered } = await import('./stepped-time.ts')
+const { openDefault, openPool, openSite, outsideWriter, POLL_INTERVAL_MS, ROUTES } = await import('./subjects.ts')
 
 interface Row {
   open(): Promise<Subject>

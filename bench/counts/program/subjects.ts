@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { type Tidemark, tidemark } from 'tidemark/postgres'
 import { OPERATIONS, POOL } from '../../operations.mjs'
-import { HttpClient } from '../../unleash/http-client.js'
-import type { Arguments } from '../protocol.js'
+import { HttpClient } from '../../unleash/http-client.ts'
+import type { Arguments } from '../protocol.ts'
 
 export interface Subject {
   readonly db: Tidemark | undefined
@@ -58,7 +58,7 @@ export async function openSite({ primary, replica, isPlain }: Arguments): Promis
   // Loading these takes longer than counting the other rows.
   const { default: knex } = await import('knex')
   const { attach } = await import('tidemark/knex')
-  const { createSite } = await import('./site.js')
+  const { createSite } = await import('./site.ts')
 
   const open = (connection: string) => knex({ client: 'pg', connection, pool: { min: 0, max: 4, idleTimeoutMillis: HOUR_MS } })
   const [writer, reader] = [open(primary), open(replica)]

@@ -7,8 +7,8 @@ import pg from 'pg'
 import { readYourWrites } from 'tidemark/express'
 import { tidemark } from 'tidemark/postgres'
 import { POOL } from '../../operations.mjs'
-import { PLAIN } from '../protocol.js'
-import { AWAKE, args, SECRET, serveHttp } from './serve.js'
+import { PLAIN } from '../protocol.ts'
+import { AWAKE, args, SECRET, serveHttp } from './serve.ts'
 
 const { mode, primary, replicas } = args
 const app = express()

@@ -1,8 +1,8 @@
 /** One operation with prepared statements: on mysql2's pools with promises, or on Tidemark. */
 import { createPool, type Pool } from 'mysql2/promise'
 import { tidemark } from 'tidemark/mysql'
-import { PLAIN, ROWS } from '../protocol.js'
-import { AWAKE, args, SECRET, serveOperation } from './serve.js'
+import { PLAIN, ROWS } from '../protocol.ts'
+import { AWAKE, args, SECRET, serveOperation } from './serve.ts'
 
 type OperationName = 'fencedRead' | 'poolRead' | 'write' | 'transaction'
 type Operations = Readonly<Record<OperationName, () => Promise<unknown>>>

@@ -2,8 +2,8 @@
 import pg from 'pg'
 import { tidemark } from 'tidemark/postgres'
 import { OPERATIONS, POOL } from '../../operations.mjs'
-import { PLAIN } from '../protocol.js'
-import { AWAKE, args, SECRET, serveOperation } from './serve.js'
+import { PLAIN } from '../protocol.ts'
+import { AWAKE, args, SECRET, serveOperation } from './serve.ts'
 
 type Operation = [server: string, run: (pool: Pick<pg.Pool, 'query' | 'connect'>) => Promise<unknown>]
 

@@ -4,8 +4,8 @@ import { DataTypes, Op, Sequelize } from 'sequelize'
 import { readYourWrites } from 'tidemark/express'
 import { attach } from 'tidemark/sequelize'
 import { POOL } from '../../operations.mjs'
-import { PLAIN } from '../protocol.js'
-import { AWAKE, args, SECRET, serveHttp } from './serve.js'
+import { PLAIN } from '../protocol.ts'
+import { AWAKE, args, SECRET, serveHttp } from './serve.ts'
 
 const { mode, primary, replicas } = args
 const { max, query_timeout } = POOL

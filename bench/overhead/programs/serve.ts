@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import type { Stats } from 'tidemark'
-import { inFlight } from '../in-flight.js'
-import type { Arguments, Commands, Cost, Ready } from '../protocol.js'
+import { inFlight } from '../in-flight.ts'
+import type { Arguments, Commands, Cost, Ready } from '../protocol.ts'
 
 interface Database {
   stats(): Stats

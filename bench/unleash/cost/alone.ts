@@ -1,13 +1,13 @@
 /** What cannot be told apart within one process: a variant's memory, V8's other threads, and the primary's CPU. */
 import { round } from '../../measure.mjs'
 import { cpuUsOf, peakMb, runUsOf, watchAllChildren } from '../../proxy/processes.mjs'
-import { Load } from '../load.js'
-import { REQUESTS_PER_DECK } from '../mix.js'
-import { REPLICA } from '../servers.js'
-import type { Variant } from '../setup.js'
-import { withYardstick } from '../yardstick.js'
-import { type Stage, withApplication } from './application.js'
-import type { Alone } from './result.js'
+import { Load } from '../load.ts'
+import { REQUESTS_PER_DECK } from '../mix.ts'
+import { REPLICA } from '../servers.ts'
+import type { Variant } from '../setup.ts'
+import { withYardstick } from '../yardstick.ts'
+import { type Stage, withApplication } from './application.ts'
+import type { Alone } from './result.ts'
 
 const SEEDS = { warmUp: 1, settle: 2, measure: 3 }
 

@@ -1,14 +1,14 @@
 /** The process of app.ts, as the benchmark sees it. */
 import { dirname, join } from 'node:path'
-import { Mix } from '../mix.js'
-import type { ReadCounts } from '../modes.js'
-import type { Accounts } from '../prepare.js'
-import { Program } from '../program.js'
-import type { Servers } from '../servers.js'
-import type { Variant } from '../setup.js'
-import { flagStates, tidyUp } from '../turn.js'
-import type { AppConfig, Command } from './protocol.js'
-import type { Sizes } from './result.js'
+import { Mix } from '../mix.ts'
+import type { ReadCounts } from '../modes.ts'
+import type { Accounts } from '../prepare.ts'
+import { Program } from '../program.ts'
+import type { Servers } from '../servers.ts'
+import type { Variant } from '../setup.ts'
+import { flagStates, tidyUp } from '../turn.ts'
+import type { AppConfig, Command } from './protocol.ts'
+import type { Sizes } from './result.ts'
 
 export interface Stage {
   readonly servers: Servers

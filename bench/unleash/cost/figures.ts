@@ -1,7 +1,7 @@
 /** Computes a variant's figures. Each needs `all` variants of the run, also those that a table leaves out. */
-import { REQUESTS_PER_DECK } from '../mix.js'
-import { PLAIN } from '../modes.js'
-import type { Pace, Series, SharedSeries } from './result.js'
+import { REQUESTS_PER_DECK } from '../mix.ts'
+import { PLAIN } from '../modes.ts'
+import type { Pace, Series, SharedSeries } from './result.ts'
 
 export interface MainThread {
   readonly msPerRequest: number

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { median, round } from '../../measure.mjs'
 import { runUsOf } from '../../proxy/processes.mjs'
-import type { Application, Stage } from './application.js'
+import type { Application, Stage } from './application.ts'
 
 /** The positions must move as they do under traffic, where every second request touches its login. */
 const WRITES_PER_REQUEST = 0.5

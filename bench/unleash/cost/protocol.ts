@@ -1,5 +1,5 @@
 /** The messages between the benchmark and app.ts. A variant is addressed by its index. */
-import type { Variant } from '../setup.js'
+import type { Variant } from '../setup.ts'
 
 export interface AppConfig {
   readonly primary: string

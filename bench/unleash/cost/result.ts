@@ -1,6 +1,6 @@
 /** The samples of `unleash-cost`, as stored in docs/data/unleash-cost.json. */
-import type { Mode, ReadCounts } from '../modes.js'
-import { labelOf } from '../result.js'
+import type { Mode, ReadCounts } from '../modes.ts'
+import { labelOf } from '../result.ts'
 
 /** Fewer rounds give no figure worth quoting. */
 export const MIN_ROUNDS = 8

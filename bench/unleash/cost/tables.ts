@@ -2,10 +2,10 @@
 import { count, milliseconds, percent, ratio, table } from '../../markdown.mjs'
 import { lagOf } from '../../relief/tables.mjs'
 import { unsaturatedMs } from '../../saturation.mjs'
-import { DEFAULT, type Mode } from '../modes.js'
-import { LAGS_MS } from '../result.js'
-import { type MainThread, mainThreadOf, pollingOf, primaryShareOf, replicaShareOf, sum } from './figures.js'
-import { type Result, type RowName, rowLabel, type Series, type SharedSeries } from './result.js'
+import { DEFAULT, type Mode } from '../modes.ts'
+import { LAGS_MS } from '../result.ts'
+import { type MainThread, mainThreadOf, pollingOf, primaryShareOf, replicaShareOf, sum } from './figures.ts'
+import { type Result, type RowName, rowLabel, type Series, type SharedSeries } from './result.ts'
 
 type Column<S = Series> = readonly [title: string, cell: (own: S, all: readonly S[]) => string]
 type Filter = (name: RowName) => boolean

@@ -1,12 +1,12 @@
 /** The variants' turns within one process. In a round, each variant serves the same deck of requests, in random order. */
 import { median, round } from '../../measure.mjs'
-import { shuffled } from '../../overhead/turns.js'
+import { shuffled } from '../../overhead/turns.ts'
 import { runUsOf } from '../../proxy/processes.mjs'
 import { watchBusy } from '../../saturation.mjs'
-import { Load } from '../load.js'
-import { REQUESTS_PER_DECK } from '../mix.js'
-import type { Application, Stage } from './application.js'
-import type { Pace, Turn } from './result.js'
+import { Load } from '../load.ts'
+import { REQUESTS_PER_DECK } from '../mix.ts'
+import type { Application, Stage } from './application.ts'
+import type { Pace, Turn } from './result.ts'
 
 const PACE_NAMES: Readonly<Record<Pace, string>> = { moderate: 'moderate rate', full: 'full speed' }
 

@@ -1,10 +1,10 @@
 /** `npm run chaos -- --regions` */
-import { EXIT } from '../../../src/cli/command.js'
-import { duration } from '../../../src/cli/format.js'
-import type { Terminal } from '../../../src/cli/terminal.js'
-import { describeReport, verdictOf } from '../../../src/cli/verify/describe-report.js'
-import type { RegionFault } from './faults.js'
-import { runRegionsChaos } from './run-regions-chaos.js'
+import { EXIT } from '../../../src/cli/command.ts'
+import { duration } from '../../../src/cli/format.ts'
+import type { Terminal } from '../../../src/cli/terminal.ts'
+import { describeReport, verdictOf } from '../../../src/cli/verify/describe-report.ts'
+import type { RegionFault } from './faults.ts'
+import { runRegionsChaos } from './run-regions-chaos.ts'
 
 interface Settings {
   readonly durationMs: number

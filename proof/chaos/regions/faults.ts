@@ -1,11 +1,11 @@
 /** The faults of a run with several regions: in the network between them, and inside of a region. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Cluster, Regions } from '../../../src/testing/index.js'
-import { until } from '../../../src/testing/until.js'
-import type { Applications } from '../../../src/verify/regions/applications.js'
-import { CLOCKS, DISTANCES } from '../../../src/verify/regions/start-world.js'
-import { setClock } from '../../../src/verify/regions/versions.js'
-import type { Planned, Rules } from '../deal-rounds.js'
+import type { Cluster, Regions } from '../../../src/testing/index.ts'
+import { until } from '../../../src/testing/until.ts'
+import type { Applications } from '../../../src/verify/regions/applications.ts'
+import { CLOCKS, DISTANCES } from '../../../src/verify/regions/start-world.ts'
+import { setClock } from '../../../src/verify/regions/versions.ts'
+import type { Planned, Rules } from '../deal-rounds.ts'
 
 export interface World {
   readonly regions: Regions

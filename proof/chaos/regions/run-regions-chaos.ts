@@ -1,12 +1,12 @@
 /** Travelling users in three regions, while faults hit the regions and the network between them. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Regions } from '../../../src/testing/index.js'
-import { Applications } from '../../../src/verify/regions/applications.js'
-import { startWorld } from '../../../src/verify/regions/start-world.js'
-import { runRegions } from '../../../src/verify/regions/verify-regions.js'
-import type { VerifyOptions, VerifyReport } from '../../../src/verify/verify.js'
-import { dealRounds, playRound } from '../deal-rounds.js'
-import { BEGIN, REGION_FAULTS, type RegionFault, RULES, type World } from './faults.js'
+import type { Regions } from '../../../src/testing/index.ts'
+import { Applications } from '../../../src/verify/regions/applications.ts'
+import { startWorld } from '../../../src/verify/regions/start-world.ts'
+import { runRegions } from '../../../src/verify/regions/verify-regions.ts'
+import type { VerifyOptions, VerifyReport } from '../../../src/verify/verify.ts'
+import { dealRounds, playRound } from '../deal-rounds.ts'
+import { BEGIN, REGION_FAULTS, type RegionFault, RULES, type World } from './faults.ts'
 
 export interface RegionsChaosOptions extends Omit<VerifyOptions, 'rate' | 'sessions' | 'onProgress'> {
   readonly seed: number

@@ -4,12 +4,12 @@ import { createHash } from 'node:crypto'
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
-import type { TidemarkImpl } from '../../../src/engines/postgres/database.js'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
-import { checkoutOf } from '../../../src/engines/postgres/pool/client-checkouts.js'
-import { RoutedClient } from '../../../src/engines/postgres/pool/routed-client.js'
-import { PATIENCE_MS } from './connection.js'
-import type { CancelStep, ClientStatement, QueueStep } from './draw-clients.js'
+import type { TidemarkImpl } from '../../../src/engines/postgres/database.ts'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
+import { checkoutOf } from '../../../src/engines/postgres/pool/client-checkouts.ts'
+import { RoutedClient } from '../../../src/engines/postgres/pool/routed-client.ts'
+import { PATIENCE_MS } from './connection.ts'
+import type { CancelStep, ClientStatement, QueueStep } from './draw-clients.ts'
 
 const Cursor = createRequire(import.meta.url)('pg-cursor')
 const AS_TEXT = { getTypeParser: () => (text: string) => text } as unknown as pg.CustomTypesConfig

@@ -1,10 +1,10 @@
 /** A connection that sends messages as they are, and gives each answer as a line that two servers can agree on. */
 import { createHash } from 'node:crypto'
-import { destinationOf } from '../../../src/proxy/login/destination.js'
-import { openServer, type ServerSocket } from '../../../src/proxy/login/open-server.js'
-import { keysOf } from '../../../src/proxy/login/scram.js'
-import * as wire from '../../../src/proxy/wire/index.js'
-import { BACK } from '../../../src/proxy/wire/index.js'
+import { destinationOf } from '../../../src/proxy/login/destination.ts'
+import { openServer, type ServerSocket } from '../../../src/proxy/login/open-server.ts'
+import { keysOf } from '../../../src/proxy/login/scram.ts'
+import * as wire from '../../../src/proxy/wire/index.ts'
+import { BACK } from '../../../src/proxy/wire/index.ts'
 
 /** Ends only a wait that would never end. */
 export const PATIENCE_MS = 40_000

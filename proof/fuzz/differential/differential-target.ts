@@ -1,11 +1,11 @@
 import * as fc from 'fast-check'
-import { MissingPeerError } from '../../../src/core/support/errors.js'
-import { shrink } from '../../sim/shrink.js'
-import { type Finding, Tally, type Target } from '../target.js'
-import { drawScenario } from './draw-scenario.js'
-import { type Difference, play } from './play.js'
-import { describeStep, type Scenario, type Step } from './scenario.js'
-import { Stage } from './stage.js'
+import { MissingPeerError } from '../../../src/core/support/errors.ts'
+import { shrink } from '../../sim/shrink.ts'
+import { type Finding, Tally, type Target } from '../target.ts'
+import { drawScenario } from './draw-scenario.ts'
+import { type Difference, play } from './play.ts'
+import { describeStep, type Scenario, type Step } from './scenario.ts'
+import { Stage } from './stage.ts'
 
 const SHRINKING_MS = 90_000
 

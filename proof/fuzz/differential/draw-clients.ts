@@ -1,8 +1,8 @@
 /** Draws what a row of checked-out clients say: see `play-clients.ts`. */
-import type { TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { BARE, breaksCursors, type Environment } from '../../environments/environments.js'
-import { Random } from '../../random.js'
-import type { OperatorStep } from './scenario.js'
+import type { TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { BARE, breaksCursors, type Environment } from '../../environments/environments.ts'
+import { Random } from '../../random.ts'
+import type { OperatorStep } from './scenario.ts'
 import {
   BEGINS,
   drawCode,
@@ -16,7 +16,7 @@ import {
   type Statement,
   TENANT_READS,
   TENANT_SETTINGS,
-} from './statements.js'
+} from './statements.ts'
 
 /** How a statement is passed to `query()`. Tracers treat each form differently. */
 type Form = 'object' | 'text' | 'named' | 'cursor'

@@ -2,10 +2,10 @@
  * Draws a scenario from a seed. Each scenario uses only some features, few settings and few reads (Groce et al., "Swarm
  * Testing", 2012). With everything at once, a statement would seldom run twice, and nearly every client would be pinned to the primary.
  */
-import { Random } from '../../random.js'
-import type { Form, OperatorStep, Request, Scenario, Step, Trip } from './scenario.js'
-import { CODE_MIGRATIONS, COLUMN_MIGRATIONS, loginTrigger } from './schema.js'
-import * as sql from './statements.js'
+import { Random } from '../../random.ts'
+import type { Form, OperatorStep, Request, Scenario, Step, Trip } from './scenario.ts'
+import { CODE_MIGRATIONS, COLUMN_MIGRATIONS, loginTrigger } from './schema.ts'
+import * as sql from './statements.ts'
 
 const STEPS = 70
 const PREPARED_FORMS: readonly Form[] = ['named', 'binary', 'described']

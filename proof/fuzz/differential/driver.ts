@@ -1,8 +1,8 @@
 /** Turns requests into messages as drivers do, and remembers the statements that one connection has prepared. */
-import * as wire from '../../../src/proxy/wire/index.js'
-import { FRONT } from '../../../src/proxy/wire/index.js'
-import type { Form, Request, Trip } from './scenario.js'
-import type { Statement } from './statements.js'
+import * as wire from '../../../src/proxy/wire/index.ts'
+import { FRONT } from '../../../src/proxy/wire/index.ts'
+import type { Form, Request, Trip } from './scenario.ts'
+import type { Statement } from './statements.ts'
 
 const TYPE = { int8: 20, int4: 23, float8: 701 }
 

@@ -1,14 +1,14 @@
 /** The library beside a plain pool, with poolers, tracers and other versions: see `play-clients.ts`. */
 import { join } from 'node:path'
 import * as fc from 'fast-check'
-import { ENVIRONMENTS, type Environment, nameOf } from '../../environments/environments.js'
-import { whyMissing, withPostgres } from '../../environments/programs.js'
-import type { Application } from '../../environments/start-application.js'
-import { type Finding, Tally, type Target } from '../target.js'
-import type { ClientPair } from './client-pair.js'
-import { drawClients } from './draw-clients.js'
-import { playClients, type Rig, reduceClients, startClientPair } from './play-clients.js'
-import { Stage } from './stage.js'
+import { ENVIRONMENTS, type Environment, nameOf } from '../../environments/environments.ts'
+import { whyMissing, withPostgres } from '../../environments/programs.ts'
+import type { Application } from '../../environments/start-application.ts'
+import { type Finding, Tally, type Target } from '../target.ts'
+import type { ClientPair } from './client-pair.ts'
+import { drawClients } from './draw-clients.ts'
+import { playClients, type Rig, reduceClients, startClientPair } from './play-clients.ts'
+import { Stage } from './stage.ts'
 
 const TREE = join(import.meta.dirname, '..', '..', '..')
 

@@ -1,10 +1,10 @@
 /** The library beside a plain pool, in this process and with direct connections: see `play-clients.ts`. */
 import * as fc from 'fast-check'
-import { MissingPeerError } from '../../../src/core/support/errors.js'
-import { Tally, type Target } from '../target.js'
-import { drawClients } from './draw-clients.js'
-import { bareRig, playClients, reduceClients } from './play-clients.js'
-import { Stage } from './stage.js'
+import { MissingPeerError } from '../../../src/core/support/errors.ts'
+import { Tally, type Target } from '../target.ts'
+import { drawClients } from './draw-clients.ts'
+import { bareRig, playClients, reduceClients } from './play-clients.ts'
+import { Stage } from './stage.ts'
 
 /** A case is the seed of a scenario. `undefined` without PostgreSQL. */
 export async function openLibraryTarget(): Promise<Target<number> | undefined> {

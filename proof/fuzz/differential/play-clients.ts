@@ -2,17 +2,17 @@
  * Plays clients of the library beside those of a plain pool on the oracle, in the same environment. Each client begins with a
  * library's setup. All belong to one session, so every answer is determined, however far the replica is behind.
  */
-import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
-import { BARE, type Environment, nameOf } from '../../environments/environments.js'
-import { Network } from '../../environments/network.js'
-import { type Application, startApplication } from '../../environments/start-application.js'
-import { shrink } from '../../sim/shrink.js'
-import { type Finding, Tally } from '../target.js'
-import { type Answers, ClientPair } from './client-pair.js'
-import { PATIENCE_MS } from './connection.js'
-import type { CancelStep, ClientStep, LibraryScenario } from './draw-clients.js'
-import { LIMITS } from './limits.js'
-import { asApp, type Stage } from './stage.js'
+import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { BARE, type Environment, nameOf } from '../../environments/environments.ts'
+import { Network } from '../../environments/network.ts'
+import { type Application, startApplication } from '../../environments/start-application.ts'
+import { shrink } from '../../sim/shrink.ts'
+import { type Finding, Tally } from '../target.ts'
+import { type Answers, ClientPair } from './client-pair.ts'
+import { PATIENCE_MS } from './connection.ts'
+import type { CancelStep, ClientStep, LibraryScenario } from './draw-clients.ts'
+import { LIMITS } from './limits.ts'
+import { asApp, type Stage } from './stage.ts'
 
 const SHRINKING_MS = 60_000
 /** The application's user has the privileges that the manual gives it. In the bare environment, only the monitor's has any. */

@@ -1,15 +1,15 @@
 /** Plays a scenario: each client does the same through the proxy and on a direct connection, and the answers are compared. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { openProxy } from '../../../src/proxy/open-proxy.js'
-import * as wire from '../../../src/proxy/wire/index.js'
-import type { Tally } from '../target.js'
-import { CLOSED, Connection, isError, PATIENCE_MS } from './connection.js'
-import { Driver, type Encoded, fetchRows, textOf } from './driver.js'
-import { LIMITS, NOTICE_MS, withoutEndedSettings } from './limits.js'
-import type { ClientStep, OperatorStep, Request, Scenario, Trip } from './scenario.js'
-import { asApp, type Stage, untilServing } from './stage.js'
-import { TENANT_READS } from './statements.js'
-import { FAILING, type Sent } from './tap.js'
+import { openProxy } from '../../../src/proxy/open-proxy.ts'
+import * as wire from '../../../src/proxy/wire/index.ts'
+import type { Tally } from '../target.ts'
+import { CLOSED, Connection, isError, PATIENCE_MS } from './connection.ts'
+import { Driver, type Encoded, fetchRows, textOf } from './driver.ts'
+import { LIMITS, NOTICE_MS, withoutEndedSettings } from './limits.ts'
+import type { ClientStep, OperatorStep, Request, Scenario, Trip } from './scenario.ts'
+import { asApp, type Stage, untilServing } from './stage.ts'
+import { TENANT_READS } from './statements.ts'
+import { FAILING, type Sent } from './tap.ts'
 
 /** Drivers decode rows and quote values by these. */
 const REPORTED = ['TimeZone', 'DateStyle', 'IntervalStyle', 'standard_conforming_strings', 'client_encoding']

@@ -1,5 +1,5 @@
 /** A scenario is a list of steps. Any part of the list is a scenario too, so a failing one can be shrunk. */
-import type { Statement } from './statements.js'
+import type { Statement } from './statements.ts'
 
 /**
  * How a driver sends a statement.

@@ -4,13 +4,13 @@
  * session must be like that the proxy has rebuilt.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { until } from '../../../src/testing/until.js'
-import { Connection, PATIENCE_MS } from './connection.js'
-import type { OperatorStep } from './scenario.js'
-import { ROLES, SCHEMA, STORED } from './schema.js'
-import { OTHER_SETTINGS } from './statements.js'
-import { Tap } from './tap.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { until } from '../../../src/testing/until.ts'
+import { Connection, PATIENCE_MS } from './connection.ts'
+import type { OperatorStep } from './scenario.ts'
+import { ROLES, SCHEMA, STORED } from './schema.ts'
+import { OTHER_SETTINGS } from './statements.ts'
+import { Tap } from './tap.ts'
 
 type Place = 'oracle' | 'primary' | `replica-${number}`
 

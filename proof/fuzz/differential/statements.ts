@@ -1,5 +1,5 @@
 /** What clients say. Each answer is determined: rows have an order, and no client waits for another's row lock. */
-import type { Random } from '../../random.js'
+import type { Random } from '../../random.ts'
 
 export interface Statement {
   readonly text: string

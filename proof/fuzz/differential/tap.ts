@@ -4,8 +4,8 @@
  */
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
-import * as wire from '../../../src/proxy/wire/index.js'
-import { BACK, FRONT } from '../../../src/proxy/wire/index.js'
+import * as wire from '../../../src/proxy/wire/index.ts'
+import { BACK, FRONT } from '../../../src/proxy/wire/index.ts'
 
 /** Fails at Parse already. The tap gives its error the code of a cancelled statement. */
 export const FAILING = 'select pg_catalog.cancelled_here()'

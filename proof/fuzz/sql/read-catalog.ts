@@ -1,6 +1,6 @@
 /** Reads PostgreSQL's catalog on a plain client, for tests of the statement analysis. */
 import type pg from 'pg'
-import { catalogQuery } from '../../../src/engines/postgres/statement/catalog/catalog-query.js'
+import { catalogQuery } from '../../../src/engines/postgres/statement/catalog/catalog-query.ts'
 import {
   analyse,
   Catalog,
@@ -8,7 +8,7 @@ import {
   lookUp,
   NameList,
   type RunCatalogQuery,
-} from '../../../src/engines/postgres/statement/index.js'
+} from '../../../src/engines/postgres/statement/index.ts'
 
 const ALL_NAMES = `select proname::text as name from pg_proc union select oprname from pg_operator
   union select typname from pg_type union select relname from pg_class union select ''`

@@ -1,10 +1,10 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { loadParser, StatementCache } from '../../../src/engines/postgres/statement/index.js'
-import { Tally } from '../target.js'
-import { ALLOWED, REFUSED } from './corpus.js'
-import { mutated, written } from './grammar.js'
-import { ShapeCheck, withDecidingValues } from './shapes.js'
+import { loadParser, StatementCache } from '../../../src/engines/postgres/statement/index.ts'
+import { Tally } from '../target.ts'
+import { ALLOWED, REFUSED } from './corpus.ts'
+import { mutated, written } from './grammar.ts'
+import { ShapeCheck, withDecidingValues } from './shapes.ts'
 
 test('a text is classified by its shape as it is by itself', async () => {
   await loadParser()

@@ -1,12 +1,12 @@
 /** Checks that caching by shape changes no fact about a statement, on both engines. It needs no server. */
 import { isDeepStrictEqual } from 'node:util'
 import * as fc from 'fast-check'
-import { analyse as analyseMysql } from '../../../src/engines/mysql/statement/analyse.js'
-import { shapeOf as mysqlShapeOf } from '../../../src/engines/mysql/statement/shape.js'
-import type { StatementCache } from '../../../src/engines/postgres/statement/index.js'
-import { analyse } from '../../../src/engines/postgres/statement/text/analyse.js'
-import { holdsForAllValues, shapeOf } from '../../../src/engines/postgres/statement/text/shape.js'
-import type { Finding, Tally } from '../target.js'
+import { analyse as analyseMysql } from '../../../src/engines/mysql/statement/analyse.ts'
+import { shapeOf as mysqlShapeOf } from '../../../src/engines/mysql/statement/shape.ts'
+import type { StatementCache } from '../../../src/engines/postgres/statement/index.ts'
+import { analyse } from '../../../src/engines/postgres/statement/text/analyse.ts'
+import { holdsForAllValues, shapeOf } from '../../../src/engines/postgres/statement/text/shape.ts'
+import type { Finding, Tally } from '../target.ts'
 
 /** Each `?` becomes a value. */
 const TEMPLATES = [

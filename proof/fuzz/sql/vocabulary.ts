@@ -1,5 +1,5 @@
 import type pg from 'pg'
-import type { Vocabulary } from './grammar.js'
+import type { Vocabulary } from './grammar.ts'
 
 /** Functions that end a connection or server, or wait. They would end the run, and their effect is known. */
 const LEFT_OUT =

@@ -1,7 +1,7 @@
 /** A script that reads once, and then does other work until its idle connection has timed out. It must end by itself. */
 import { readFileSync, writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { openPool, type PoolSetup } from './open-pool.js'
+import { openPool, type PoolSetup } from './open-pool.ts'
 
 export interface ExitSetup extends PoolSetup {
   /** Whether the other work blocks the event loop, so that all timers are overdue afterwards. */

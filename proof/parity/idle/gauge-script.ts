@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
-import type { PoolSetup } from './open-pool.js'
+import type { PoolSetup } from './open-pool.ts'
 
 export interface GaugeSetup extends PoolSetup {
   /** The `package.json` that lists the instrumentation. */
@@ -24,7 +24,7 @@ new PgInstrumentation().setMeterProvider(new MeterProvider({ readers: [reader] }
 
 // The instrumentation patches the driver when `require` loads it.
 createRequire(import.meta.url)('pg')
-const { openPool } = await import('./open-pool.js')
+const { openPool } = await import('./open-pool.ts')
 
 const pool = await openPool(setup)
 const held = await Promise.all(Array.from({ length: setup.limits.max! }, () => pool.hold()))

@@ -1,7 +1,7 @@
 /** The two sides of the comparisons of idle connections: the driver's pool on a reader address, and Tidemark with that address. */
 import pg from 'pg'
-import { tidemark } from '../../../src/engines/postgres/index.js'
-import { MODES, QUIET } from '../way.js'
+import { tidemark } from '../../../src/engines/postgres/index.ts'
+import { MODES, QUIET } from '../way.ts'
 
 export const SIDES = ['a plain pool', 'Tidemark'] as const
 export const READ = 'SELECT count(*) FROM notes'

@@ -1,5 +1,5 @@
 /** Mutants of following an authority. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const FILE = 'src/core/cluster/authority.js'
 

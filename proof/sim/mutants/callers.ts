@@ -1,5 +1,5 @@
 /** Mutants of the rule that one caller's reads never go backwards. */
-import type { Edit, Mutant } from './mutant.js'
+import type { Edit, Mutant } from './mutant.ts'
 
 function mutant(name: string, breaks: string, edit: Edit): Mutant {
   return { name: `caller-${name}`, breaks, edits: [edit], focus: { commitWait: true } }

@@ -1,5 +1,5 @@
 /** Mutants of commit wait. */
-import type { Edit, Mutant } from './mutant.js'
+import type { Edit, Mutant } from './mutant.ts'
 
 const WRITER = 'src/core/commit-wait/commit-wait.js'
 const READER = 'src/core/commit-wait/recent-fences.js'

@@ -1,5 +1,5 @@
 /** Mutants of the simulated engine: rules 1 and 2. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const STATEMENTS = 'proof/simulated/statements.js'
 const ANSWERS = 'proof/simulated/position-answers.js'

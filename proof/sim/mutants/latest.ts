@@ -1,5 +1,5 @@
 /** Mutants of the guarantee `latest`. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const QUERIES = 'src/core/latest/position-queries.js'
 const MARKS = 'src/core/latest/table-marks.js'

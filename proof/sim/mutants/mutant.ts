@@ -1,4 +1,4 @@
-import type { Focus } from '../focus.js'
+import type { Focus } from '../focus.ts'
 
 /** A version of the code in which one rule is deliberately broken. */
 export interface Mutant {

@@ -1,7 +1,7 @@
 /** A copy of the compiled tree with the changes of one mutant. It is inside the project, so that Node finds the packages. */
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Edit, Mutant } from './mutant.js'
+import type { Edit, Mutant } from './mutant.ts'
 
 /** The parts of the tree that the simulator loads. */
 const LOADED = ['src/core', 'src/http', 'proof/simulated', 'src/testing/history', 'proof/sim'] as const

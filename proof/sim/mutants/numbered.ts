@@ -1,5 +1,5 @@
 /** Mutants of the rules for servers that number their commits. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const REPLICA_GTIDS = 'src/core/gtid/replica-gtids.js'
 const TERM = 'src/core/gtid/term.js'

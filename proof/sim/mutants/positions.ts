@@ -1,5 +1,5 @@
 /** Mutants of positions, fences, and Tidemark's picture of the cluster. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 export const POSITION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,5 +1,5 @@
 /** Mutants of the code for several regions that take writes. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const GATE = 'src/core/execution/request-gate.js'
 const TABLE = 'proof/simulated/region-table.js'

@@ -1,9 +1,9 @@
 /** Runs seeds on each mutant until a rule catches it. */
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { runSeeds } from '../run-seeds.js'
-import type { Mutant } from './mutant.js'
-import { MutatedTree } from './mutated-tree.js'
+import { runSeeds } from '../run-seeds.ts'
+import type { Mutant } from './mutant.ts'
+import { MutatedTree } from './mutated-tree.ts'
 
 export interface MutantReport {
   readonly name: string

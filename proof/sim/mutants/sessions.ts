@@ -1,5 +1,5 @@
 /** Mutants of sessions, tokens, stores and caches. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 export const SESSION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,5 +1,5 @@
 /** Mutants of `db.shareWrites()` and `session.includeWritesTo()`. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const STORE = 'src/core/store/shared-writes.js'
 const FLOOR = 'src/core/session/object-floor.js'

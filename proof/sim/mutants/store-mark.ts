@@ -1,6 +1,6 @@
 /** Mutants of the four rules in `core/store/store-mark.ts`. */
-import type { Focus } from '../focus.js'
-import type { Mutant } from './mutant.js'
+import type { Focus } from '../focus.ts'
+import type { Mutant } from './mutant.ts'
 
 const WRITER = 'src/core/store/mark-writer.js'
 const READER = 'src/core/store/mark-reader.js'

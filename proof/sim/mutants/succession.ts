@@ -1,5 +1,5 @@
 /** Mutants of the decision which server is the primary. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const FILE = 'src/core/failover/choose-primary.js'
 

@@ -1,5 +1,5 @@
 /** Mutants of the order of events in a transaction. */
-import type { Mutant } from './mutant.js'
+import type { Mutant } from './mutant.ts'
 
 const TRANSACTION = 'src/core/transaction/transaction.js'
 const STARTER = 'src/core/transaction/transaction-starter.js'

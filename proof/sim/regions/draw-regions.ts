@@ -1,7 +1,7 @@
-import { drawFailoverWait } from '../draw-failover-wait.js'
-import { Random } from '../random.js'
-import { drawWitnesses } from './draw-witnesses.js'
-import type { RegionFault, RegionPair, RegionPlan, RegionSchedule, RegionStep, TravellerPlan, VisitStep } from './schedule.js'
+import { drawFailoverWait } from '../draw-failover-wait.ts'
+import { Random } from '../random.ts'
+import { drawWitnesses } from './draw-witnesses.ts'
+import type { RegionFault, RegionPair, RegionPlan, RegionSchedule, RegionStep, TravellerPlan, VisitStep } from './schedule.ts'
 
 const NAMES = ['eu', 'us', 'ap'] as const
 /** The number of requests in each world. */

@@ -1,6 +1,6 @@
 /** Draws requests that can show what a fault does to other regions. By chance alone, they would seldom meet the fault. */
-import type { Random } from '../random.js'
-import type { RegionFault, VisitStep } from './schedule.js'
+import type { Random } from '../random.ts'
+import type { RegionFault, VisitStep } from './schedule.ts'
 
 type Failover = Extract<RegionFault, { readonly name: 'failover' }>
 

@@ -1,10 +1,10 @@
 /** Plays a schedule with several regions in virtual time, and judges the result. */
-import type { Played } from '../play-schedule.js'
-import { mendAll } from '../roles.js'
-import { applyRegionFault } from './region-faults.js'
-import { RegionsWorld } from './regions-world.js'
-import type { RegionSchedule } from './schedule.js'
-import { visit } from './visit.js'
+import type { Played } from '../play-schedule.ts'
+import { mendAll } from '../roles.ts'
+import { applyRegionFault } from './region-faults.ts'
+import { RegionsWorld } from './regions-world.ts'
+import type { RegionSchedule } from './schedule.ts'
+import { visit } from './visit.ts'
 
 /** Longer than the sum of all remaining deadlines of a traveller. A request without an answer by then will never get one. */
 const OVERTIME_MS = 600_000

@@ -1,8 +1,8 @@
 /** Carries out faults in a world with several regions. Each fault ends by itself. */
-import type { SimulatedCluster } from '../../simulated/cluster.js'
-import { tidyRoles } from '../roles.js'
-import type { Region, RegionsWorld } from './regions-world.js'
-import type { RegionFault, RegionPair } from './schedule.js'
+import type { SimulatedCluster } from '../../simulated/cluster.ts'
+import { tidyRoles } from '../roles.ts'
+import type { Region, RegionsWorld } from './regions-world.ts'
+import type { RegionFault, RegionPair } from './schedule.ts'
 
 /** Settles when the fault has ended. */
 export async function applyRegionFault(fault: RegionFault, world: RegionsWorld): Promise<void> {

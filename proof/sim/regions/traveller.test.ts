@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Guarantee } from '../../../src/core/token/history.js'
-import { Traveller } from './traveller.js'
+import type { Guarantee } from '../../../src/core/token/history.ts'
+import { Traveller } from './traveller.ts'
 
 function traveller(guarantee: Guarantee = 'read-your-writes', lost: readonly number[] = [], skipped?: number) {
   const broken: string[] = []

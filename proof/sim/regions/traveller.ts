@@ -3,9 +3,9 @@
  * see their own writes is a question about numbers, and this file needs to know nothing of positions.
  */
 
-import type { Guarantee } from '../../../src/core/token/history.js'
-import type { Grant } from '../excuses.js'
-import type { RegionRule } from './rules.js'
+import type { Guarantee } from '../../../src/core/token/history.ts'
+import type { Grant } from '../excuses.ts'
+import type { RegionRule } from './rules.ts'
 
 /** The facts that only the world knows. */
 export interface Surroundings {

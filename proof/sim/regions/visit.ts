@@ -1,11 +1,11 @@
 /** One request of a traveller: a read or a write in some region, with the device's token. */
-import { LostWriteError, NoPrimaryError, NotArrivedError } from '../../../src/core/execution/errors.js'
-import type { OperationRecord, ReadValue, WrittenValue } from '../../../src/testing/history/record.js'
-import type { SimulatedSession } from '../../simulated/simulated-session.js'
-import type { Row } from '../../simulated/statements.js'
-import type { Region, RegionsWorld } from './regions-world.js'
-import type { VisitStep } from './schedule.js'
-import type { Traveller } from './traveller.js'
+import { LostWriteError, NoPrimaryError, NotArrivedError } from '../../../src/core/execution/errors.ts'
+import type { OperationRecord, ReadValue, WrittenValue } from '../../../src/testing/history/record.ts'
+import type { SimulatedSession } from '../../simulated/simulated-session.ts'
+import type { Row } from '../../simulated/statements.ts'
+import type { Region, RegionsWorld } from './regions-world.ts'
+import type { VisitStep } from './schedule.ts'
+import type { Traveller } from './traveller.ts'
 
 interface Visit {
   readonly session: SimulatedSession

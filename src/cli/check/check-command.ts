@@ -1,10 +1,10 @@
-import { readLines } from '../../testing/history/read-history.js'
-import { RULE_NAMES } from '../../testing/history/rules.js'
-import { checkHistory, describeViolation, HistoryError, type HistoryRecord, type HistoryReport } from '../../testing/index.js'
-import { type Command, EXIT, parse } from '../command.js'
-import { UsageError } from '../errors.js'
-import { table } from '../table.js'
-import type { Paint, Style, Terminal } from '../terminal.js'
+import { readLines } from '../../testing/history/read-history.ts'
+import { RULE_NAMES } from '../../testing/history/rules.ts'
+import { checkHistory, describeViolation, HistoryError, type HistoryRecord, type HistoryReport } from '../../testing/index.ts'
+import { type Command, EXIT, parse } from '../command.ts'
+import { UsageError } from '../errors.ts'
+import { table } from '../table.ts'
+import type { Paint, Style, Terminal } from '../terminal.ts'
 
 const HELP = `Checks a history of reads and writes: which guarantees hold, and which records show a violation.
 

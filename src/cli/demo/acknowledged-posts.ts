@@ -3,7 +3,7 @@
  * photos, and which photos a failover has lost.
  */
 import { LRUCache } from 'lru-cache'
-import type { PhotoRow } from './pages.js'
+import type { PhotoRow } from './pages.ts'
 
 const MAX_AUTHORS = 1_000
 const MAX_POSTS_PER_AUTHOR = 500

@@ -1,4 +1,4 @@
-import { CookieJar } from '../../verify/paths/cookie-jar.js'
+import { CookieJar } from '../../verify/paths/cookie-jar.ts'
 
 /** The application answered 503: the cluster cannot serve the request now. */
 export class UnavailableError extends Error {}

@@ -1,6 +1,6 @@
-import type { ShownDatabase } from '../../dashboard/dashboard.js'
-import type { Canary, CanaryOptions } from '../../engines/sql/tables/canary.js'
-import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
+import type { ShownDatabase } from '../../dashboard/dashboard.ts'
+import type { Canary, CanaryOptions } from '../../engines/sql/tables/canary.ts'
+import type { ToolDatabase } from '../../verify/engines/tool-engine.ts'
 
 /** Every engine opens a complete database. `ToolDatabase` only names the members that `tidemark verify` uses. */
 export type CompleteDatabase = ShownDatabase &

@@ -1,12 +1,12 @@
 /** Serves the real dashboard of each of a demo's databases, under `/dashboard/<name>/`. */
-import { type Dashboard, dashboard } from '../../dashboard/dashboard.js'
-import { toNodeListener } from '../../dashboard/node-listener.js'
-import { CANARY_DEFAULTS } from '../../engines/sql/tables/canary.js'
-import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
-import type { CompleteDatabase } from './complete-database.js'
-import { type Html, html } from './html.js'
-import { MAX_LAG_MS } from './lagging-cluster.js'
-import type { Handler } from './web-server.js'
+import { type Dashboard, dashboard } from '../../dashboard/dashboard.ts'
+import { toNodeListener } from '../../dashboard/node-listener.ts'
+import { CANARY_DEFAULTS } from '../../engines/sql/tables/canary.ts'
+import type { ToolDatabase } from '../../verify/engines/tool-engine.ts'
+import type { CompleteDatabase } from './complete-database.ts'
+import { type Html, html } from './html.ts'
+import { MAX_LAG_MS } from './lagging-cluster.ts'
+import type { Handler } from './web-server.ts'
 
 /** Also starts the canary, whose results the dashboard shows. It runs until `db` is closed. */
 export function startDashboard(db: ToolDatabase): Dashboard {

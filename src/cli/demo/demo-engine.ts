@@ -1,11 +1,11 @@
 /** What the photo application needs of each kind of database. */
-import { requireDriver as requireMysql } from '../../engines/mysql/driver/driver.js'
-import { canaryTable as mysqlCanary } from '../../engines/mysql/tables/canary-table.js'
-import { requireDriver as requirePg } from '../../engines/postgres/driver/driver.js'
-import { canaryTable as postgresCanary } from '../../engines/postgres/tables/canary-table.js'
-import { CANARY_DEFAULTS } from '../../engines/sql/tables/canary.js'
-import type { EngineName } from '../../verify/engines/tool-engine.js'
-import type { Policy, RawPool } from './policies.js'
+import { requireDriver as requireMysql } from '../../engines/mysql/driver/driver.ts'
+import { canaryTable as mysqlCanary } from '../../engines/mysql/tables/canary-table.ts'
+import { requireDriver as requirePg } from '../../engines/postgres/driver/driver.ts'
+import { canaryTable as postgresCanary } from '../../engines/postgres/tables/canary-table.ts'
+import { CANARY_DEFAULTS } from '../../engines/sql/tables/canary.ts'
+import type { EngineName } from '../../verify/engines/tool-engine.ts'
+import type { Policy, RawPool } from './policies.ts'
 
 export interface DemoEngine {
   /** Creates these tables of photos, and the canary's, so that the demo does not begin with a migration that its replicas lack. */

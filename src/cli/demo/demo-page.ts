@@ -1,13 +1,13 @@
 /** The main page of the demo with one primary. Its script fills the panels with pages of the photo application. */
-import { SESSION_CACHE } from '../../core/routing/outcome-of.js'
-import type { PresetName } from '../../core/routing/presets.js'
-import type { ClusterState } from './backend.js'
-import { dashboardLinks } from './demo-dashboard.js'
-import { type Html, html } from './html.js'
-import { captionField, largeCount, page } from './pages.js'
-import { pathOf } from './policies.js'
-import { ABOUT_PRESET, DEFAULT_PRESET, PRESET_MENU, presetTitle } from './presets.js'
-import type { PolicyName, Score } from './scoreboard.js'
+import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import type { PresetName } from '../../core/routing/presets.ts'
+import type { ClusterState } from './backend.ts'
+import { dashboardLinks } from './demo-dashboard.ts'
+import { type Html, html } from './html.ts'
+import { captionField, largeCount, page } from './pages.ts'
+import { pathOf } from './policies.ts'
+import { ABOUT_PRESET, DEFAULT_PRESET, PRESET_MENU, presetTitle } from './presets.ts'
+import type { PolicyName, Score } from './scoreboard.ts'
 
 /** The members of `ClusterState` describe the cluster of all policies except commit wait. */
 export interface DemoState extends ClusterState {

@@ -1,5 +1,5 @@
 /** The interface between the command `tidemark demo` and its two demos: `replicas-demo.ts` and `regions/regions-demo.ts`. */
-import type { Paint } from '../terminal.js'
+import type { Paint } from '../terminal.ts'
 
 export interface Demo {
   /** The address of the page. */

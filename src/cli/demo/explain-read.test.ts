@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import type { Outcome } from '../../core/events/outcome.js'
-import { quorum } from '../../core/routing/quorum.js'
-import { sticky } from '../../core/routing/sticky.js'
-import { explainRead } from './explain-read.js'
+import type { Outcome } from '../../core/events/outcome.ts'
+import { quorum } from '../../core/routing/quorum.ts'
+import { sticky } from '../../core/routing/sticky.ts'
+import { explainRead } from './explain-read.ts'
 
 const token = { timeline: '7/1', offset: 160, text: '0/A0' }
 const ON_REPLICA: Outcome = {

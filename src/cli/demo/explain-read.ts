@@ -1,9 +1,9 @@
-import type { Outcome } from '../../core/events/outcome.js'
-import { PRIMARY_REASONS } from '../../core/events/primary-reason.js'
-import { SESSION_CACHE } from '../../core/routing/outcome-of.js'
-import { duration } from '../format.js'
-import type { ReadRoute } from './policies.js'
-import type { PolicyName } from './scoreboard.js'
+import type { Outcome } from '../../core/events/outcome.ts'
+import { PRIMARY_REASONS } from '../../core/events/primary-reason.ts'
+import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import { duration } from '../format.ts'
+import type { ReadRoute } from './policies.ts'
+import type { PolicyName } from './scoreboard.ts'
 
 /** Says in one sentence which server answered the author's read, and why. `primary`: the name of the current primary. */
 export function explainRead(policy: PolicyName, route: ReadRoute, primary: string): string {

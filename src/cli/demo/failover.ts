@@ -1,9 +1,9 @@
 /** The demo's failover: kills the primary, promotes a replica, and brings the old primary back. The page shows each step. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Cluster } from '../../testing/index.js'
-import { receivedByReplicas } from '../../verify/most-advanced-replica.js'
-import { serverName } from './server-name.js'
+import type { Cluster } from '../../testing/index.ts'
+import { receivedByReplicas } from '../../verify/most-advanced-replica.ts'
+import { serverName } from './server-name.ts'
 
 /**
  * After the demo has killed the primary, it waits this long before it promotes a replica. A real cluster manager

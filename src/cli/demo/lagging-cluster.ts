@@ -1,12 +1,12 @@
 /** A primary with lagging replicas, which visitors can pause and kill. Its servers have the names that the demo's page shows. */
-import type { Cluster } from '../../testing/index.js'
-import type { ToolEngine, VerifiedNode } from '../../verify/engines/tool-engine.js'
-import { demoEngine } from './demo-engine.js'
-import { Failover } from './failover.js'
-import type { PhotoRow } from './pages.js'
-import { tableOf } from './policies.js'
-import { POLICY_NAMES } from './scoreboard.js'
-import { serverName } from './server-name.js'
+import type { Cluster } from '../../testing/index.ts'
+import type { ToolEngine, VerifiedNode } from '../../verify/engines/tool-engine.ts'
+import { demoEngine } from './demo-engine.ts'
+import { Failover } from './failover.ts'
+import type { PhotoRow } from './pages.ts'
+import { tableOf } from './policies.ts'
+import { POLICY_NAMES } from './scoreboard.ts'
+import { serverName } from './server-name.ts'
 
 export const MAX_LAG_MS = 60_000
 

@@ -1,8 +1,8 @@
 /** Compares a page with the photos that its reader has posted. */
-import { type AcknowledgedPosts, isSamePhoto, type Post } from './acknowledged-posts.js'
-import type { Missing, MissingPhoto, PhotoRow } from './pages.js'
-import type { ServedRows } from './policies.js'
-import type { Visitor } from './visitor.js'
+import { type AcknowledgedPosts, isSamePhoto, type Post } from './acknowledged-posts.ts'
+import type { Missing, MissingPhoto, PhotoRow } from './pages.ts'
+import type { ServedRows } from './policies.ts'
+import type { Visitor } from './visitor.ts'
 
 /** Photos on a page. */
 export const PAGE_SIZE = 12

@@ -1,6 +1,6 @@
 /** What the page after a write says in place of its usual verdict. The redirect to that page names the notice in its URL. */
 import type { IncomingMessage } from 'node:http'
-import { queryOf } from './respond.js'
+import { queryOf } from './respond.ts'
 
 export interface Notice {
   readonly headline: string

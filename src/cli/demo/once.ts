@@ -3,13 +3,13 @@
  * answers a read. Authors post and immediately read back, while followers read the feed. Everything goes over HTTP.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { PresetName } from '../../core/routing/presets.js'
-import { Browser, UnavailableError } from './browser.js'
-import type { DemoVerdict, OnceOptions } from './demo.js'
-import type { DemoServer } from './demo-server.js'
-import { pathOf } from './policies.js'
-import { DEFAULT_PRESET } from './presets.js'
-import { POLICY_NAMES, type PolicyName, type Score } from './scoreboard.js'
+import type { PresetName } from '../../core/routing/presets.ts'
+import { Browser, UnavailableError } from './browser.ts'
+import type { DemoVerdict, OnceOptions } from './demo.ts'
+import type { DemoServer } from './demo-server.ts'
+import { pathOf } from './policies.ts'
+import { DEFAULT_PRESET } from './presets.ts'
+import { POLICY_NAMES, type PolicyName, type Score } from './scoreboard.ts'
 
 /** Concurrent authors. */
 const AUTHORS = 8

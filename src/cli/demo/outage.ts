@@ -1,8 +1,8 @@
-import { NotReadyError } from '../../core/routing/degrade.js'
-import { NotServedError } from '../../core/routing/not-served-error.js'
-import * as mysql from '../../engines/mysql/driver/driver-errors.js'
-import { isDriverTimeout, rerouteReasonOf } from '../../engines/postgres/driver/driver-errors.js'
-import { NoPrimaryError } from '../../engines/postgres/index.js'
+import { NotReadyError } from '../../core/routing/degrade.ts'
+import { NotServedError } from '../../core/routing/not-served-error.ts'
+import * as mysql from '../../engines/mysql/driver/driver-errors.ts'
+import { isDriverTimeout, rerouteReasonOf } from '../../engines/postgres/driver/driver-errors.ts'
+import { NoPrimaryError } from '../../engines/postgres/index.ts'
 
 /**
  * Returns the reason why the cluster could not serve a visitor's request. During a failover such errors are normal.

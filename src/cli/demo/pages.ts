@@ -1,12 +1,12 @@
 /** The pages of the photo application, and the parts that the main pages of both demos share. */
-import { SESSION_CACHE } from '../../core/routing/outcome-of.js'
-import { duration } from '../format.js'
-import { type Html, html } from './html.js'
-import type { Notice } from './notices.js'
-import { photoPicture } from './photo-picture.js'
-import type { LogPosition } from './replication-log.js'
-import type { Score } from './scoreboard.js'
-import { MAX_CAPTION_LENGTH } from './visitor.js'
+import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import { duration } from '../format.ts'
+import { type Html, html } from './html.ts'
+import type { Notice } from './notices.ts'
+import { photoPicture } from './photo-picture.ts'
+import type { LogPosition } from './replication-log.ts'
+import type { Score } from './scoreboard.ts'
+import { MAX_CAPTION_LENGTH } from './visitor.ts'
 
 export interface Photo {
   readonly caption: string

@@ -3,17 +3,17 @@
  * code is the same under each policy (the rule that decides which server answers a read).
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { AcknowledgedPosts } from './acknowledged-posts.js'
-import type { Html } from './html.js'
-import type { LastProfiles } from './last-profiles.js'
-import { findMissing, isMissing, PAGE_SIZE } from './missing-photos.js'
-import { type NoticeName, noticeOf, withNotice } from './notices.js'
-import { outageOf } from './outage.js'
-import { failurePage, feedPage, type LossTexts, type PhotoRow, profilePage, type Shown } from './pages.js'
-import type { ReadRoute, ServedRows, Store } from './policies.js'
-import { readForm, redirect, sendHtml, sendUnavailable } from './respond.js'
-import type { Scoreboard } from './scoreboard.js'
-import { authorOf, isSecondDevice, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.js'
+import type { AcknowledgedPosts } from './acknowledged-posts.ts'
+import type { Html } from './html.ts'
+import type { LastProfiles } from './last-profiles.ts'
+import { findMissing, isMissing, PAGE_SIZE } from './missing-photos.ts'
+import { type NoticeName, noticeOf, withNotice } from './notices.ts'
+import { outageOf } from './outage.ts'
+import { failurePage, feedPage, type LossTexts, type PhotoRow, profilePage, type Shown } from './pages.ts'
+import type { ReadRoute, ServedRows, Store } from './policies.ts'
+import { readForm, redirect, sendHtml, sendUnavailable } from './respond.ts'
+import type { Scoreboard } from './scoreboard.ts'
+import { authorOf, isSecondDevice, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.ts'
 
 /** The key of an author's profile in her session cache. */
 const PROFILE_KEY = 'profile'

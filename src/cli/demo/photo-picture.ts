@@ -1,4 +1,4 @@
-import { type Html, html } from './html.js'
+import { type Html, html } from './html.ts'
 
 /** Draws a small seascape. The same caption always gives the same picture. */
 export function photoPicture(caption: string): Html {

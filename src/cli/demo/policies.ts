@@ -4,9 +4,9 @@
  * `tokenless-policies.ts` have the others.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
-import type { Outcome } from '../../core/events/outcome.js'
-import type { LogPosition } from './replication-log.js'
-import type { PolicyName } from './scoreboard.js'
+import type { Outcome } from '../../core/events/outcome.ts'
+import type { LogPosition } from './replication-log.ts'
+import type { PolicyName } from './scoreboard.ts'
 
 /** The application's access to its photos, for one request. */
 export interface Store {

@@ -1,6 +1,6 @@
 /** Descriptions of Tidemark's presets (ready-made strategies), for the demo's page and for the option `--preset`. */
-import { PRESET_NAMES, type PresetName } from '../../core/routing/presets.js'
-import { UsageError } from '../errors.js'
+import { PRESET_NAMES, type PresetName } from '../../core/routing/presets.ts'
+import { UsageError } from '../errors.ts'
 
 export const DEFAULT_PRESET: PresetName = 'fastest'
 

@@ -1,11 +1,11 @@
 /** `tidemark demo --proxy`: a primary with lagging replicas behind a proxy, to try with `psql` or any other client. */
 import { once } from 'node:events'
-import { openProxy } from '../../proxy/open-proxy.js'
-import { startCluster } from '../../testing/index.js'
-import { count, duration } from '../format.js'
-import type { Terminal } from '../terminal.js'
-import type { StartOptions } from './demo.js'
-import { demoEngine } from './demo-engine.js'
+import { openProxy } from '../../proxy/open-proxy.ts'
+import { startCluster } from '../../testing/index.ts'
+import { count, duration } from '../format.ts'
+import type { Terminal } from '../terminal.ts'
+import type { StartOptions } from './demo.ts'
+import { demoEngine } from './demo-engine.ts'
 
 export interface ProxyDemoOptions extends StartOptions {
   readonly replicas: number

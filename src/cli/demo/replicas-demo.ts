@@ -1,17 +1,17 @@
 /** The demo of one primary with lagging replicas. */
 
-import { SESSION_CACHE } from '../../core/routing/outcome-of.js'
-import type { PresetName } from '../../core/routing/presets.js'
-import type { ToolEngine } from '../../verify/engines/tool-engine.js'
-import { count, duration } from '../format.js'
-import { type Cell, table } from '../table.js'
-import type { Paint } from '../terminal.js'
-import { Backend } from './backend.js'
-import type { Demo, OnceOptions, Report, StartOptions } from './demo.js'
-import { DemoServer } from './demo-server.js'
-import { evaluate, runScenario } from './once.js'
-import { presetTitle } from './presets.js'
-import type { Score } from './scoreboard.js'
+import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import type { PresetName } from '../../core/routing/presets.ts'
+import type { ToolEngine } from '../../verify/engines/tool-engine.ts'
+import { count, duration } from '../format.ts'
+import { type Cell, table } from '../table.ts'
+import type { Paint } from '../terminal.ts'
+import { Backend } from './backend.ts'
+import type { Demo, OnceOptions, Report, StartOptions } from './demo.ts'
+import { DemoServer } from './demo-server.ts'
+import { evaluate, runScenario } from './once.ts'
+import { presetTitle } from './presets.ts'
+import type { Score } from './scoreboard.ts'
 
 export interface ReplicasDemoOptions extends StartOptions {
   readonly engine: ToolEngine

@@ -1,10 +1,10 @@
 /** The positions that the demo's page marks on the replication log: each server's, and that of the author's token. */
-import type { ObservedNode } from '../../core/database/observed.js'
-import { formatLsn } from '../../core/position/readable-position.js'
-import { allWrites } from '../../core/token/history.js'
-import { parseLsn } from '../../engines/postgres/server/lsn.js'
-import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.js'
-import type { CompleteDatabase } from './complete-database.js'
+import type { ObservedNode } from '../../core/database/observed.ts'
+import { formatLsn } from '../../core/position/readable-position.ts'
+import { allWrites } from '../../core/token/history.ts'
+import { parseLsn } from '../../engines/postgres/server/lsn.ts'
+import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.ts'
+import type { CompleteDatabase } from './complete-database.ts'
 
 export interface LogPosition {
   /** Offsets can be compared only within one timeline. A failover begins a new one. */

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Html } from './html.js'
+import type { Html } from './html.ts'
 
 const MAX_FORM_BYTES = 16_384
 

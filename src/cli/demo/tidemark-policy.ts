@@ -3,14 +3,14 @@
  * strategy) can change while requests are running.
  */
 import type { RequestListener } from 'node:http'
-import type { PresetName } from '../../core/routing/presets.js'
-import type { Dashboard } from '../../dashboard/dashboard.js'
-import { readYourWrites, sessionOf } from '../../http/node.js'
-import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.js'
-import { startDashboard } from './demo-dashboard.js'
-import { type Policy, rowsIn, type Store, type StoreHandler } from './policies.js'
-import { tokenPosition } from './replication-log.js'
-import { isSecondDevice, visitorOf } from './visitor.js'
+import type { PresetName } from '../../core/routing/presets.ts'
+import type { Dashboard } from '../../dashboard/dashboard.ts'
+import { readYourWrites, sessionOf } from '../../http/node.ts'
+import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.ts'
+import { startDashboard } from './demo-dashboard.ts'
+import { type Policy, rowsIn, type Store, type StoreHandler } from './policies.ts'
+import { tokenPosition } from './replication-log.ts'
+import { isSecondDevice, visitorOf } from './visitor.ts'
 
 export type OpenPreset = (preset: PresetName) => Promise<ToolDatabase>
 

@@ -6,7 +6,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { queryOf } from './respond.js'
+import { queryOf } from './respond.ts'
 
 export const MAX_CAPTION_LENGTH = 80
 const AUTHOR_COOKIE = 'tidemark-demo-author'

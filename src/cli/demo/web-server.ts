@@ -1,8 +1,8 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { pageFile } from './page-file.js'
-import { send, sendEventStream, sendText } from './respond.js'
+import { pageFile } from './page-file.ts'
+import { send, sendEventStream, sendText } from './respond.ts'
 
 const PUBLISH_MS = 250
 const MAX_WATCHERS = 50

@@ -1,8 +1,8 @@
-import { authQueryGrantsFor } from '../../engines/postgres/server/auth-query-grants.js'
-import { grantsFor } from '../../engines/postgres/server/grants.js'
-import { tableLogGrantsFor } from '../../engines/postgres/server/table-log-grants.js'
-import { type Command, EXIT, parse } from '../command.js'
-import { UsageError } from '../errors.js'
+import { authQueryGrantsFor } from '../../engines/postgres/server/auth-query-grants.ts'
+import { grantsFor } from '../../engines/postgres/server/grants.ts'
+import { tableLogGrantsFor } from '../../engines/postgres/server/table-log-grants.ts'
+import { type Command, EXIT, parse } from '../command.ts'
+import { UsageError } from '../errors.ts'
 
 const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; on MariaDB, REPLICA MONITOR, BINLOG MONITOR'
 

@@ -1,13 +1,13 @@
 import { once } from 'node:events'
-import type { Logger } from '../../core/events/operator-log.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { LEAST_CATALOG_CONNECTIONS } from '../../proxy/backend/catalogs.js'
-import { BACKEND_DEFAULTS } from '../../proxy/backend.js'
-import { openProxy, PROXY_DEFAULTS, type RunningProxy } from '../../proxy/open-proxy.js'
-import { type Command, EXIT } from '../command.js'
-import { describeError, usageErrorOf } from '../errors.js'
-import { serveHttp } from './http-port.js'
-import { DRAIN_SECONDS, MEGABYTE, settingsOf } from './settings.js'
+import type { Logger } from '../../core/events/operator-log.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { LEAST_CATALOG_CONNECTIONS } from '../../proxy/backend/catalogs.ts'
+import { BACKEND_DEFAULTS } from '../../proxy/backend.ts'
+import { openProxy, PROXY_DEFAULTS, type RunningProxy } from '../../proxy/open-proxy.ts'
+import { type Command, EXIT } from '../command.ts'
+import { describeError, usageErrorOf } from '../errors.ts'
+import { serveHttp } from './http-port.ts'
+import { DRAIN_SECONDS, MEGABYTE, settingsOf } from './settings.ts'
 
 const HELP = `Runs a read/write splitting proxy for PostgreSQL. Replicas serve reads, and no read misses an acknowledged write.
 

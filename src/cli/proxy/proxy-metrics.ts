@@ -1,6 +1,6 @@
 /** The metrics that only the proxy has. `observe/measures.ts` has those that it shares with the library. */
-import type { Sample } from '../../observe/measures.js'
-import type { RunningProxy } from '../../proxy/open-proxy.js'
+import type { Sample } from '../../observe/measures.ts'
+import type { RunningProxy } from '../../proxy/open-proxy.ts'
 
 export interface ProxyMetric {
   readonly name: string

@@ -1,9 +1,9 @@
-import { ConfigurationError } from '../../core/support/errors.js'
-import { checkTls } from '../../engines/postgres/driver/check-tls.js'
-import { requireDriver } from '../../engines/postgres/driver/driver.js'
-import { splitList, splitUrls } from '../../engines/postgres/split-urls.js'
-import { linesOf } from '../../proxy/frontend/users-file.js'
-import { destinationOf, withLibpqModes } from '../../proxy/login/destination.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { checkTls } from '../../engines/postgres/driver/check-tls.ts'
+import { requireDriver } from '../../engines/postgres/driver/driver.ts'
+import { splitList, splitUrls } from '../../engines/postgres/split-urls.ts'
+import { linesOf } from '../../proxy/frontend/users-file.ts'
+import { destinationOf, withLibpqModes } from '../../proxy/login/destination.ts'
 
 const BALANCED = /^(?:--)?balanced[\s=:]+/i
 const NO_REPLICAS = /^(["']?)(?:--)?no-replicas\1[,;]?$/i

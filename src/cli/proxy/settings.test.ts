@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { parseServersFile } from './servers-file.js'
-import { settingsOf } from './settings.js'
+import { parseServersFile } from './servers-file.ts'
+import { settingsOf } from './settings.ts'
 
 const [ONE, TWO, READER] = ['db-1', 'db-2', 'reader'].map(host => `postgres://app:s3cret@${host}/app`) as [string, string, string]
 const LINES = ['# servers', ONE, '', `  "${TWO}"  # the standby`, `balanced ${READER}`]

@@ -1,11 +1,11 @@
 /** Reads the proxy's command line and environment variables. */
 import { readFileSync } from 'node:fs'
-import { AUTH_QUERY } from '../../engines/postgres/server/auth-query-grants.js'
-import { parseUsersFile } from '../../proxy/frontend/users-file.js'
-import { PROXY_DEFAULTS, type ProxyOptions } from '../../proxy/open-proxy.js'
-import { oneOf, parse, wholeNumber } from '../command.js'
-import { UsageError, usageErrorOf } from '../errors.js'
-import { parseServersFile, urlsIn } from './servers-file.js'
+import { AUTH_QUERY } from '../../engines/postgres/server/auth-query-grants.ts'
+import { parseUsersFile } from '../../proxy/frontend/users-file.ts'
+import { PROXY_DEFAULTS, type ProxyOptions } from '../../proxy/open-proxy.ts'
+import { oneOf, parse, wholeNumber } from '../command.ts'
+import { UsageError, usageErrorOf } from '../errors.ts'
+import { parseServersFile, urlsIn } from './servers-file.ts'
 
 export const DRAIN_SECONDS = 25
 export const MEGABYTE = 2 ** 20

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { describeReport } from './describe-report.js'
-import type { NodeLine } from './observer.js'
+import { describeReport } from './describe-report.ts'
+import type { NodeLine } from './observer.ts'
 
 const node = (role: string, usable: boolean, region?: string) => ({ node: role, role, usable, region }) as NodeLine
 

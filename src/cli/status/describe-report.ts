@@ -1,9 +1,9 @@
-import type { AuthorityStatus } from '../../core/cluster/authority.js'
-import type { Finding } from '../../engines/sql/admin/findings.js'
-import { bytes, count, duration } from '../format.js'
-import { type Cell, table } from '../table.js'
-import { type Paint, printable, type Style } from '../terminal.js'
-import type { StatusReport } from './observer.js'
+import type { AuthorityStatus } from '../../core/cluster/authority.ts'
+import type { Finding } from '../../engines/sql/admin/findings.ts'
+import { bytes, count, duration } from '../format.ts'
+import { type Cell, table } from '../table.ts'
+import { type Paint, printable, type Style } from '../terminal.ts'
+import type { StatusReport } from './observer.ts'
 
 const COLUMNS = [
   { title: 'server' },

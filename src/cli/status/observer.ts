@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { AuthorityStatus } from '../../core/cluster/authority.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { mysqlAdmin } from '../../engines/mysql/admin/mysql-admin.js'
-import { postgresAdmin } from '../../engines/postgres/admin/postgres-admin.js'
-import type { Admin, AdminConfig, ObservedDatabase, ServerGroup, ServerStatus } from '../../engines/sql/admin/admin.js'
-import { type Finding, findingsOf, serverFindings, worstFirst } from '../../engines/sql/admin/findings.js'
-import { engineOf } from '../../verify/engines/index.js'
-import { UsageError, usageErrorOf } from '../errors.js'
+import type { AuthorityStatus } from '../../core/cluster/authority.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { mysqlAdmin } from '../../engines/mysql/admin/mysql-admin.ts'
+import { postgresAdmin } from '../../engines/postgres/admin/postgres-admin.ts'
+import type { Admin, AdminConfig, ObservedDatabase, ServerGroup, ServerStatus } from '../../engines/sql/admin/admin.ts'
+import { type Finding, findingsOf, serverFindings, worstFirst } from '../../engines/sql/admin/findings.ts'
+import { engineOf } from '../../verify/engines/index.ts'
+import { UsageError, usageErrorOf } from '../errors.ts'
 
 /** One line of the report's table. */
 export interface NodeLine extends ServerStatus {

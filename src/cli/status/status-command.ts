@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Command, EXIT, parse } from '../command.js'
-import { UsageError } from '../errors.js'
-import type { Terminal } from '../terminal.js'
-import { describeReport } from './describe-report.js'
-import { Observer } from './observer.js'
+import { type Command, EXIT, parse } from '../command.ts'
+import { UsageError } from '../errors.ts'
+import type { Terminal } from '../terminal.ts'
+import { describeReport } from './describe-report.ts'
+import { Observer } from './observer.ts'
 
 const DEFAULT_INTERVAL_S = 2
 

@@ -1,10 +1,10 @@
-import { isUnsignedMarker, withoutStamp } from '../../core/token/cookie-value.js'
-import { TokenRejectedError } from '../../core/token/layout.js'
-import { type Command, EXIT, parse } from '../command.js'
-import { UsageError } from '../errors.js'
-import { duration } from '../format.js'
-import { type Paint, printable, type Terminal } from '../terminal.js'
-import { type ExplainedToken, explainToken, type TokenPosition } from './explain-token.js'
+import { isUnsignedMarker, withoutStamp } from '../../core/token/cookie-value.ts'
+import { TokenRejectedError } from '../../core/token/layout.ts'
+import { type Command, EXIT, parse } from '../command.ts'
+import { UsageError } from '../errors.ts'
+import { duration } from '../format.ts'
+import { type Paint, printable, type Terminal } from '../terminal.ts'
+import { type ExplainedToken, explainToken, type TokenPosition } from './explain-token.ts'
 
 const HELP = `Decodes a token and explains it.
 

@@ -4,19 +4,19 @@
  * that server and follow it (`core/failover/succession.ts`). So the command does not need to reach these processes.
  */
 
-import { nextOperatorDecision } from '../../core/failover/claim.js'
-import { systemClock } from '../../core/support/clock.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { storeDecision } from '../../engines/postgres/connections/internal/store-decision.js'
-import { type Driver, loadDriver } from '../../engines/postgres/driver/driver.js'
-import { onOwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import { nodeSpecs } from '../../engines/postgres/node-specs.js'
-import { newestDecision, STORED } from '../../engines/postgres/server/decisions.js'
-import { engineOf } from '../../verify/engines/index.js'
-import { type Command, EXIT, parse } from '../command.js'
-import { describeError, UsageError, usageErrorOf } from '../errors.js'
-import { printable } from '../terminal.js'
+import { nextOperatorDecision } from '../../core/failover/claim.ts'
+import { systemClock } from '../../core/support/clock.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
+import { storeDecision } from '../../engines/postgres/connections/internal/store-decision.ts'
+import { type Driver, loadDriver } from '../../engines/postgres/driver/driver.ts'
+import { onOwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import { nodeSpecs } from '../../engines/postgres/node-specs.ts'
+import { newestDecision, STORED } from '../../engines/postgres/server/decisions.ts'
+import { engineOf } from '../../verify/engines/index.ts'
+import { type Command, EXIT, parse } from '../command.ts'
+import { describeError, UsageError, usageErrorOf } from '../errors.ts'
+import { printable } from '../terminal.ts'
 
 const HELP = `Tells all running processes of the application which server is the primary.
 

@@ -1,8 +1,8 @@
-import type { PathReport, RegionsReport, VerifyReport } from '../../verify/report.js'
-import type { Target } from '../../verify/target.js'
-import { duration } from '../format.js'
-import { type Cell, type Column, table } from '../table.js'
-import type { Paint } from '../terminal.js'
+import type { PathReport, RegionsReport, VerifyReport } from '../../verify/report.ts'
+import type { Target } from '../../verify/target.ts'
+import { duration } from '../format.ts'
+import { type Cell, type Column, table } from '../table.ts'
+import type { Paint } from '../terminal.ts'
 
 /** The greatest number of violations that the report shows for each path (way to read the data). */
 const MAX_COUNTEREXAMPLES = 3

@@ -1,8 +1,8 @@
 /** Where the shared cache keeps its values: the interface of a store, and a store in this process's memory. */
 import { LRUCache } from 'lru-cache'
-import { systemClock } from '../support/clock.js'
-import { CALLBACK, MAX_ENTRIES, number } from '../support/kinds.js'
-import { checkOptions } from '../support/options.js'
+import { systemClock } from '../support/clock.ts'
+import { CALLBACK, MAX_ENTRIES, number } from '../support/kinds.ts'
+import { checkOptions } from '../support/options.ts'
 
 /**
  * A key-value store with compare-and-set, which several processes may share. `fencedCache()` keeps its values in it.

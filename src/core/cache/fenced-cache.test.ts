@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { SECRET } from '../../../test/core/fixtures.js'
-import { Position } from '../position/position.js'
-import { Session, type SessionContext } from '../session/session.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { TokenCodec } from '../token/codec.js'
-import { memoryCacheStore } from './cache-store.js'
-import { fencedCache } from './fenced-cache.js'
+import { SECRET } from '../../../test/core/fixtures.ts'
+import { Position } from '../position/position.ts'
+import { Session, type SessionContext } from '../session/session.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { TokenCodec } from '../token/codec.ts'
+import { memoryCacheStore } from './cache-store.ts'
+import { fencedCache } from './fenced-cache.ts'
 
 /** Makes a position from entries such as `shop/eu/1:5`: the fifth write of that log. */
 function at(...texts: readonly string[]): Position {

@@ -33,18 +33,18 @@
  * later fence refuses them.
  */
 
-import { type Events, publish } from '../events/events.js'
-import { Position } from '../position/position.js'
-import type { Session } from '../session/public-session.js'
-import { optInOf, type ReadFacts } from '../session/request-needs.js'
-import type { Session as SessionImpl } from '../session/session.js'
-import { type Clock, systemClock } from '../support/clock.js'
-import { CLOCK, number, SCOPE, TIMEOUT } from '../support/kinds.js'
-import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
-import { settleWithin } from '../support/settle-within.js'
-import { allWrites, isTokenless, neededBy } from '../token/history.js'
-import { scopeIds } from '../token/scope.js'
-import type { CacheStore } from './cache-store.js'
+import { type Events, publish } from '../events/events.ts'
+import { Position } from '../position/position.ts'
+import type { Session } from '../session/public-session.ts'
+import { optInOf, type ReadFacts } from '../session/request-needs.ts'
+import type { Session as SessionImpl } from '../session/session.ts'
+import { type Clock, systemClock } from '../support/clock.ts'
+import { CLOCK, number, SCOPE, TIMEOUT } from '../support/kinds.ts'
+import { checkOptions, type Kinds, withDefaults } from '../support/options.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import { allWrites, isTokenless, neededBy } from '../token/history.ts'
+import { scopeIds } from '../token/scope.ts'
+import type { CacheStore } from './cache-store.ts'
 
 /** A session that can make a copy of itself with `fork()`. The sessions of all database engines can. */
 export interface CachingSession extends Session {

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { type Authority, AuthorityFollower } from './authority.js'
-import type { Cluster } from './cluster.js'
+import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { type Authority, AuthorityFollower } from './authority.ts'
+import type { Cluster } from './cluster.ts'
 
 /** An authority whose answer the test sets. */
 class World implements Authority {

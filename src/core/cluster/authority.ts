@@ -21,12 +21,12 @@
  * random, so that many processes do not ask at the same moments.
  */
 
-import { Node } from '../node/node.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { MAX_TIMER_MS } from '../support/kinds.js'
-import type { Settled } from '../support/settle-within.js'
-import { untilAborted } from '../support/until-aborted.js'
-import type { Cluster } from './cluster.js'
+import { Node } from '../node/node.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { MAX_TIMER_MS } from '../support/kinds.ts'
+import type { Settled } from '../support/settle-within.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import type { Cluster } from './cluster.ts'
 
 export interface Authority {
   /** Its name in messages. Must not contain a password. */

@@ -3,18 +3,18 @@
  * kept. The answers mean the same for LSNs and for GTID sets. `cluster.ts` keeps the facts current.
  */
 
-import { RivalTimelines } from '../failover/rival-timelines.js'
-import type { GtidTracker } from '../gtid/gtid-tracker.js'
-import { isGtidSnapshot, numberIn } from '../gtid/term.js'
-import type { Progress } from '../node/backlog.js'
-import { LAG_DEFAULTS } from '../node/lag-limits.js'
-import type { Node } from '../node/node.js'
-import { NodeList } from '../node/node-list.js'
-import { incarnationPart } from '../position/executed.js'
-import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
-import { Position, type PositionEntry } from '../position/position.js'
-import { PrimaryLog } from '../position/primary-log.js'
-import { hadApplied, isLater, isPositionless, lineageOf, type Observation } from '../position/timeline.js'
+import { RivalTimelines } from '../failover/rival-timelines.ts'
+import type { GtidTracker } from '../gtid/gtid-tracker.ts'
+import { isGtidSnapshot, numberIn } from '../gtid/term.ts'
+import type { Progress } from '../node/backlog.ts'
+import { LAG_DEFAULTS } from '../node/lag-limits.ts'
+import type { Node } from '../node/node.ts'
+import { NodeList } from '../node/node-list.ts'
+import { incarnationPart } from '../position/executed.ts'
+import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.ts'
+import { Position, type PositionEntry } from '../position/position.ts'
+import { PrimaryLog } from '../position/primary-log.ts'
+import { hadApplied, isLater, isPositionless, lineageOf, type Observation } from '../position/timeline.ts'
 
 export class ClusterPositions extends NodeList {
   /** Where the primary's log ended, and when. */

@@ -1,9 +1,9 @@
 import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { answer, clusterAt, fallSilent, listen, newCluster, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
-import { StatsCollector } from '../events/stats.js'
-import { lineageOf, type Observation } from '../position/timeline.js'
-import type { Cluster } from './cluster.js'
+import { answer, clusterAt, fallSilent, listen, newCluster, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.ts'
+import { StatsCollector } from '../events/stats.ts'
+import { lineageOf, type Observation } from '../position/timeline.ts'
+import type { Cluster } from './cluster.ts'
 
 describe('rule 1: positions within one incarnation of a node', () => {
   test('a node that has not answered yet has no proven position', () => {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt } from '../../../test/core/fixtures.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { ConnectDeadlines } from './connect-deadlines.js'
+import { answer, clusterAt } from '../../../test/core/fixtures.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { ConnectDeadlines } from './connect-deadlines.ts'
 
 function waitingFor(id: string, isStrict = false) {
   const [cluster, clock] = [clusterAt(100, 100), new VirtualClock()]

@@ -6,10 +6,10 @@
  * over, and when the pool closes. A limit that the user has set binds every server.
  */
 
-import type { Node } from '../node/node.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { setDeadline } from '../support/deadline.js'
-import type { Cluster } from './cluster.js'
+import type { Node } from '../node/node.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { setDeadline } from '../support/deadline.ts'
+import type { Cluster } from './cluster.ts'
 
 export interface ConnectLimit {
   readonly timeoutMs: number

@@ -1,6 +1,6 @@
 /** Lists the usable replicas that must not serve one kind of pool: see `node/node-view.ts`. */
-import type { Node } from '../node/node.js'
-import { differenceForPool } from '../node/node-view.js'
+import type { Node } from '../node/node.ts'
+import { differenceForPool } from '../node/node-view.ts'
 
 /** Each replica, with its difference in words for an operator. */
 export type Differences = ReadonlyMap<Node, string>

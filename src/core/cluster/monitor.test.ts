@@ -1,10 +1,10 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { answer, ids, listen, newCluster, SYSTEM, T1 } from '../../../test/core/fixtures.js'
-import type { NodeConfig } from '../node/node.js'
-import type { Observation } from '../position/timeline.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { Monitor, type MonitorOptions } from './monitor.js'
-import { WaitingRoom } from './waiting-room.js'
+import { answer, ids, listen, newCluster, SYSTEM, T1 } from '../../../test/core/fixtures.ts'
+import type { NodeConfig } from '../node/node.ts'
+import type { Observation } from '../position/timeline.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { Monitor, type MonitorOptions } from './monitor.ts'
+import { WaitingRoom } from './waiting-room.ts'
 
 const ROUND_TRIP_MS = 2
 

@@ -22,14 +22,14 @@
  * anew, and repeats the interrupted poll.
  */
 
-import { publish } from '../events/events.js'
-import { inFlightOn, type Node } from '../node/node.js'
-import type { Observation, Probe } from '../position/timeline.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { measureStandstill } from '../support/measure-standstill.js'
-import type { Cluster } from './cluster.js'
-import { Renewal } from './renewal.js'
-import type { WaitingRoom } from './waiting-room.js'
+import { publish } from '../events/events.ts'
+import { inFlightOn, type Node } from '../node/node.ts'
+import type { Observation, Probe } from '../position/timeline.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { measureStandstill } from '../support/measure-standstill.ts'
+import type { Cluster } from './cluster.ts'
+import { Renewal } from './renewal.ts'
+import type { WaitingRoom } from './waiting-room.ts'
 
 export interface MonitorOptions {
   /** The pause between two polls of a node that has caught up, while no read waits. Default 500. */

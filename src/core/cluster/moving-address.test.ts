@@ -1,10 +1,10 @@
 /** The addresses `p` and `r1` lead to the servers A and B. A monitor's connection stays with its server until it is renewed. */
 import { expect, onTestFinished, test } from 'vitest'
-import { answer, newCluster, T2 } from '../../../test/core/fixtures.js'
-import type { Observation } from '../position/timeline.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { Monitor } from './monitor.js'
-import { WaitingRoom } from './waiting-room.js'
+import { answer, newCluster, T2 } from '../../../test/core/fixtures.ts'
+import type { Observation } from '../position/timeline.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { Monitor } from './monitor.ts'
+import { WaitingRoom } from './waiting-room.ts'
 
 type Server = 'A' | 'B'
 

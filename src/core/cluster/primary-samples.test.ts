@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { lineageOf } from '../position/timeline.js'
-import { systemClock } from '../support/clock.js'
-import { Cluster } from './cluster.js'
-import { PrimarySamples } from './primary-samples.js'
+import { lineageOf } from '../position/timeline.ts'
+import { systemClock } from '../support/clock.ts'
+import { Cluster } from './cluster.ts'
+import { PrimarySamples } from './primary-samples.ts'
 
 const SYSTEM = '7000000000000000001'
 

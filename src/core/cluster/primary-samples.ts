@@ -5,10 +5,10 @@
  * `PrimaryLog` cannot serve for this. It is cleared after each idle period, and its monotonic clock may stand still while a
  * serverless platform freezes the process, which would make an old position look recent.
  */
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
-import type { Cluster } from './cluster.js'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
+import type { Cluster } from './cluster.ts'
 
 const CAPACITY = 512
 /** Thinning keeps the gap between two samples below this part of their age. */

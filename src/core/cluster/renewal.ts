@@ -15,11 +15,11 @@
  * While all is well, it keeps its connection. The pauses are partly random: all processes see a failover at once.
  */
 
-import { isUnfit } from '../node/known-servers.js'
-import type { Node } from '../node/node.js'
-import type { Observation } from '../position/timeline.js'
-import type { Clock } from '../support/clock.js'
-import type { Cluster } from './cluster.js'
+import { isUnfit } from '../node/known-servers.ts'
+import type { Node } from '../node/node.ts'
+import type { Observation } from '../position/timeline.ts'
+import type { Clock } from '../support/clock.ts'
+import type { Cluster } from './cluster.ts'
 
 const SHORTEST_PAUSE_MS = 250
 /** The longest pause while no server takes writes, and while only replica reads are missed. */

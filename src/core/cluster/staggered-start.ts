@@ -11,10 +11,10 @@
  * replica, it uses them at once.
  */
 
-import type { Node } from '../node/node.js'
-import type { Unsubscribe } from '../node/node-list.js'
-import type { Clock } from '../support/clock.js'
-import type { Cluster } from './cluster.js'
+import type { Node } from '../node/node.ts'
+import type { Unsubscribe } from '../node/node-list.ts'
+import type { Clock } from '../support/clock.ts'
+import type { Cluster } from './cluster.ts'
 
 /**
  * After a failover, a process waits at most this long before it opens connections to the new primary. On average it

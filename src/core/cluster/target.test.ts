@@ -1,12 +1,12 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, newCluster, T1 } from '../../../test/core/fixtures.js'
-import { quorum } from '../routing/quorum.js'
-import { appliedOn, termsOf } from '../routing/write-policy.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import type { Cluster } from './cluster.js'
-import { ANY_REPLICA, NEAR_REPLICA, type Target } from './target.js'
-import { WaitingRoom } from './waiting-room.js'
+import { answer, clusterAt, newCluster, T1 } from '../../../test/core/fixtures.ts'
+import { quorum } from '../routing/quorum.ts'
+import { appliedOn, termsOf } from '../routing/write-policy.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import type { Cluster } from './cluster.ts'
+import { ANY_REPLICA, NEAR_REPLICA, type Target } from './target.ts'
+import { WaitingRoom } from './waiting-room.ts'
 
 const ALL = termsOf(appliedOn('all')).target
 const MAJORITY = termsOf(quorum(2)).target

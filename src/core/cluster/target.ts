@@ -1,7 +1,7 @@
 /** Defines which nodes must have applied a position before a wait for replication ends. */
 
-import type { Node } from '../node/node.js'
-import type { Cluster } from './cluster.js'
+import type { Node } from '../node/node.ts'
+import type { Cluster } from './cluster.ts'
 
 export interface Target {
   /** Two targets with the same key are the same. */

@@ -1,9 +1,9 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, T1, T2 } from '../../../test/core/fixtures.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import type { Cluster } from './cluster.js'
-import { WaitingRoom, type WaitingRoomOptions } from './waiting-room.js'
+import { answer, clusterAt, T1, T2 } from '../../../test/core/fixtures.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import type { Cluster } from './cluster.ts'
+import { WaitingRoom, type WaitingRoomOptions } from './waiting-room.ts'
 
 function open(options?: WaitingRoomOptions, cluster: Cluster = clusterAt(1_000, 0, 0)) {
   const clock = new VirtualClock()

@@ -7,12 +7,12 @@
  * end of the wait is a hint, not a proof.
  */
 
-import type { Node } from '../node/node.js'
-import type { PositionEntry } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
-import type { Cluster } from './cluster.js'
-import { ANY_REPLICA, type Target } from './target.js'
-import { type Waiter, WaiterHeap } from './waiter-heap.js'
+import type { Node } from '../node/node.ts'
+import type { PositionEntry } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
+import type { Cluster } from './cluster.ts'
+import { ANY_REPLICA, type Target } from './target.ts'
+import { type Waiter, WaiterHeap } from './waiter-heap.ts'
 
 /** How a wait ended. */
 export type Woken = 'caught-up' | 'timed-out'

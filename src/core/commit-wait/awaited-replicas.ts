@@ -1,10 +1,10 @@
 /** The replicas that one write waits for. They are matched by key (`entry.ts`), since an address may move to another server. */
-import type { Cluster } from '../cluster/cluster.js'
-import { hasPosition, type Target } from '../cluster/target.js'
-import type { Node } from '../node/node.js'
-import type { Position } from '../position/position.js'
-import type { ReplicaChoice } from './replica-choice.js'
-import type { RequiredWait } from './wait-list.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { hasPosition, type Target } from '../cluster/target.ts'
+import type { Node } from '../node/node.ts'
+import type { Position } from '../position/position.ts'
+import type { ReplicaChoice } from './replica-choice.ts'
+import type { RequiredWait } from './wait-list.ts'
 
 export class AwaitedReplicas implements Target {
   readonly key: string

@@ -18,15 +18,15 @@
  *
  * **Known limit.** A failover may lose what the caller has seen. For a replica that is ahead of the primary, see `latest/held-commits.ts`.
  */
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import { entriesOf, type Fence, type FencePosition, splitPosition } from '../routing/fence.js'
-import { replicaTarget } from '../routing/single-replica.js'
-import { type Bookmark, type Ceiling, neededOn, type Seen, type Source } from '../session/bookmark.js'
-import { untilAborted } from '../support/until-aborted.js'
-import type { CommitWaitContext, PrimaryPositions } from './context.js'
-import { ReadPoolBookmarks } from './read-pool-bookmarks.js'
-import { Spread } from './spread.js'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import { entriesOf, type Fence, type FencePosition, splitPosition } from '../routing/fence.ts'
+import { replicaTarget } from '../routing/single-replica.ts'
+import { type Bookmark, type Ceiling, neededOn, type Seen, type Source } from '../session/bookmark.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import type { CommitWaitContext, PrimaryPositions } from './context.ts'
+import { ReadPoolBookmarks } from './read-pool-bookmarks.ts'
+import { Spread } from './spread.ts'
 
 /** After this many consecutive reads, a wait for a replica is worthwhile. */
 const LONG_RUN = 3

@@ -47,19 +47,19 @@
  * - `proxy/client/state/commit-gate.ts` holds the proxy's messages. `proxy/client/state/bookmarks.ts` makes each client a caller.
  */
 
-import type { Target } from '../cluster/target.js'
-import { publish } from '../events/events.js'
-import type { Position } from '../position/position.js'
-import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
-import type { LastWrite } from '../session/last-write.js'
-import type { Session } from '../session/session.js'
-import { type Moment, momentOf, sleepUntil } from '../support/moment.js'
-import { settleWithin } from '../support/settle-within.js'
-import { AwaitedReplicas } from './awaited-replicas.js'
-import type { CommitWaitContext } from './context.js'
-import { CLOCK_MARGIN } from './entry.js'
-import type { FrequentCommits } from './frequent-commits.js'
-import type { InSync } from './in-sync.js'
+import type { Target } from '../cluster/target.ts'
+import { publish } from '../events/events.ts'
+import type { Position } from '../position/position.ts'
+import { COMMITTED, type WritePolicy } from '../routing/write-policy.ts'
+import type { LastWrite } from '../session/last-write.ts'
+import type { Session } from '../session/session.ts'
+import { type Moment, momentOf, sleepUntil } from '../support/moment.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import { AwaitedReplicas } from './awaited-replicas.ts'
+import type { CommitWaitContext } from './context.ts'
+import { CLOCK_MARGIN } from './entry.ts'
+import type { FrequentCommits } from './frequent-commits.ts'
+import type { InSync } from './in-sync.ts'
 
 /** The name of commit wait among the write policies, in events and metrics. */
 export const COMMIT_WAIT = 'commit-wait'

@@ -1,10 +1,10 @@
 /** The parts of the core that commit wait depends on. */
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import type { FencePosition } from '../routing/fence.js'
-import type { Router } from '../routing/router.js'
-import type { Ceiling } from '../session/bookmark.js'
-import type { Clock } from '../support/clock.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import type { FencePosition } from '../routing/fence.ts'
+import type { Router } from '../routing/router.ts'
+import type { Ceiling } from '../session/bookmark.ts'
+import type { Clock } from '../support/clock.ts'
 
 export interface CommitWaitContext {
   readonly cluster: Cluster

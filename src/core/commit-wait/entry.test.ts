@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ALL_SERVERS, entryOf, keyOf, MAX_SERVERS, textOf } from './entry.js'
+import { ALL_SERVERS, entryOf, keyOf, MAX_SERVERS, textOf } from './entry.ts'
 
 const read = (text: string) => entryOf({ text, by: 'somebody' })
 

@@ -5,12 +5,12 @@
  * - With commit wait, each commit adds the replication lag. That hurts a request with many commits, and a GET with any.
  * - With sessions, a GET that commits keeps its client's next reads on the primary.
  */
-import type { OperatorLog } from '../events/operator-log.js'
-import type { RequestFacts } from '../session/request-needs.js'
-import { routeOf } from '../session/route-of.js'
-import type { Session } from '../session/session.js'
-import { RecentMap } from '../support/recent-map.js'
-import { isTokenless } from '../token/history.js'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { RequestFacts } from '../session/request-needs.ts'
+import { routeOf } from '../session/route-of.ts'
+import type { Session } from '../session/session.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { isTokenless } from '../token/history.ts'
 
 /** A route is logged at this number of commits in one request, and again whenever the number doubles. */
 const MANY_COMMITS = 5

@@ -39,10 +39,10 @@
  * **Known limits.** A reader without an entry can miss a write if its bound is greater than the writer's. Behind a pooler it
  * also takes up to a lease to find a new entry, and can miss that writer's commits meanwhile if it has another replica.
  */
-import type { Node } from '../node/node.js'
-import type { Timer } from '../support/clock.js'
-import { inBackground } from '../support/in-background.js'
-import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../support/moment.js'
+import type { Node } from '../node/node.ts'
+import type { Timer } from '../support/clock.ts'
+import { inBackground } from '../support/in-background.ts'
+import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../support/moment.ts'
 import {
   CLOCK_MARGIN,
   type EntriesAnswer,
@@ -55,11 +55,11 @@ import {
   type OtherEntry,
   textOf,
   whoSkips,
-} from './entry.js'
-import { ReadLease } from './read-lease.js'
-import { ReplicaChoice } from './replica-choice.js'
-import type { HealthContext } from './replica-health.js'
-import { type RequiredWait, WaitList } from './wait-list.js'
+} from './entry.ts'
+import { ReadLease } from './read-lease.ts'
+import { ReplicaChoice } from './replica-choice.ts'
+import type { HealthContext } from './replica-health.ts'
+import { type RequiredWait, WaitList } from './wait-list.ts'
 
 const EXCHANGE_EVERY_MS = LEASE_MS / 2
 

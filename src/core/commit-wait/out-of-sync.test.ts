@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { clusterAt, fallSilent } from '../../../test/core/fixtures.js'
-import type { Cluster } from '../cluster/cluster.js'
-import { OperatorLog } from '../events/operator-log.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import type { InSync } from './in-sync.js'
-import { syncLogger } from './out-of-sync.js'
+import { clusterAt, fallSilent } from '../../../test/core/fixtures.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { OperatorLog } from '../events/operator-log.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import type { InSync } from './in-sync.ts'
+import { syncLogger } from './out-of-sync.ts'
 
 /** What a process behind a pooler logs about `id`, which it cannot use. */
 function warningAbout(id: string, cluster: Cluster): string | undefined {

@@ -1,13 +1,13 @@
 /** Logs which replicas are out of sync, why, and what that costs. */
-import type { Cluster } from '../cluster/cluster.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import type { Node } from '../node/node.js'
-import { isTooOld } from '../routing/pick-replica.js'
-import type { Clock } from '../support/clock.js'
-import { describeError } from '../support/describe-error.js'
-import { HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
-import { LEASE_MS, MAX_SERVERS, whoSkips } from './entry.js'
-import type { InSync } from './in-sync.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { Node } from '../node/node.ts'
+import { isTooOld } from '../routing/pick-replica.ts'
+import type { Clock } from '../support/clock.ts'
+import { describeError } from '../support/describe-error.ts'
+import { HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.ts'
+import { LEASE_MS, MAX_SERVERS, whoSkips } from './entry.ts'
+import type { InSync } from './in-sync.ts'
 
 export const OUT_OF_SYNC_REASONS = ['unusable', 'lagging', 'not-waited-for'] as const
 

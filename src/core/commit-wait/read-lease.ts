@@ -1,7 +1,7 @@
 /** The reader's side of `in-sync.ts`: which replicas may serve by a recent position of the primary, and since when. */
-import type { Node } from '../node/node.js'
-import { isWithin, LONG_AGO, type Moment } from '../support/moment.js'
-import { CLOCK_MARGIN, GRACE_MS, LEASE_MS } from './entry.js'
+import type { Node } from '../node/node.ts'
+import { isWithin, LONG_AGO, type Moment } from '../support/moment.ts'
+import { CLOCK_MARGIN, GRACE_MS, LEASE_MS } from './entry.ts'
 
 /** Replaced as a whole by every change. A position counts only for the admission under which its query was sent. */
 export interface AdmittedReplicas {

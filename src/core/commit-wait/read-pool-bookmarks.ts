@@ -17,10 +17,10 @@
  * Otherwise a rolling restart of the replicas would leave all processes on one of them for good. An ORM with several replicas
  * has a plain pool for each, and no order between them. So each of its choices has a bookmark, in which that replica ranks first.
  */
-import type { Node } from '../node/node.js'
-import { isReadable, isTooOld } from '../routing/pick-replica.js'
-import { Bookmark } from '../session/bookmark.js'
-import type { CommitWaitContext } from './context.js'
+import type { Node } from '../node/node.ts'
+import { isReadable, isTooOld } from '../routing/pick-replica.ts'
+import { Bookmark } from '../session/bookmark.ts'
+import type { CommitWaitContext } from './context.ts'
 
 const REVIEW_EVERY_MS = 5_000
 /** After a return, reads wait for about the replica's lag. */

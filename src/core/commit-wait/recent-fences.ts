@@ -12,12 +12,12 @@
  * earlier incarnation is older than that query. `admits` checks this, and does so again when the read has its connection.
  */
 
-import { admits, type Fence, type FencePosition, opens } from '../routing/fence.js'
-import type { Timer } from '../support/clock.js'
-import { isWithin, type Moment, momentOf } from '../support/moment.js'
-import type { CommitWaitContext, PrimaryPositions } from './context.js'
-import type { InSync } from './in-sync.js'
-import type { AdmittedReplicas } from './read-lease.js'
+import { admits, type Fence, type FencePosition, opens } from '../routing/fence.ts'
+import type { Timer } from '../support/clock.ts'
+import { isWithin, type Moment, momentOf } from '../support/moment.ts'
+import type { CommitWaitContext, PrimaryPositions } from './context.ts'
+import type { InSync } from './in-sync.ts'
+import type { AdmittedReplicas } from './read-lease.ts'
 
 /** With this many position queries per bound, a replica serves without a wait while it lags by half the bound. */
 const QUERIES_PER_BOUND = 4

@@ -10,10 +10,10 @@
  * sync. A new process that lacks a replica then slows only itself, and a new replica stays out until every process lists it.
  * Leaving it out is safe by rule 2 of `in-sync.ts`. A reader that has not seen this entry is covered by `WaitList.inherit`.
  */
-import type { Node } from '../node/node.js'
-import { RecentMap } from '../support/recent-map.js'
-import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry, whoSkips } from './entry.js'
-import { type HealthContext, ReplicaHealth } from './replica-health.js'
+import type { Node } from '../node/node.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry, whoSkips } from './entry.ts'
+import { type HealthContext, ReplicaHealth } from './replica-health.ts'
 
 /** After this time the other processes have given up on a dead replica too, and this one has seen their entries. */
 const AGREEMENT_MS = 3_000

@@ -5,12 +5,12 @@
  * commit in its response to a poll that was sent when the commit was older than the bound.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import type { WaitingRoom } from '../cluster/waiting-room.js'
-import type { Node } from '../node/node.js'
-import type { Position } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import type { WaitingRoom } from '../cluster/waiting-room.ts'
+import type { Node } from '../node/node.ts'
+import type { Position } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
 
 /** A replica is out of sync when it has been late for this long. An unusable replica is out of sync at once. */
 const LEAVE_MS = 500

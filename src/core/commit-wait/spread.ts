@@ -4,11 +4,11 @@
  * Each caller that outlives a round is counted on its replica. It moves only if that makes the last round's counts more
  * even. A move may cost a wait, so callers that are evenly spread never move.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../node/node.js'
-import { type Fence, isOvertaken, opens } from '../routing/fence.js'
-import { isReadable } from '../routing/pick-replica.js'
-import type { Bookmark } from '../session/bookmark.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Node } from '../node/node.ts'
+import { type Fence, isOvertaken, opens } from '../routing/fence.ts'
+import { isReadable } from '../routing/pick-replica.ts'
+import type { Bookmark } from '../session/bookmark.ts'
 
 const ROUND_MS = 1_000
 

@@ -1,5 +1,5 @@
 /** The writer's side of `in-sync.ts`: which replicas a write must wait for, because a reader's lease may name them. */
-import { CLOCK_MARGIN, type Entry, LEASE_MS, type OtherEntry } from './entry.js'
+import { CLOCK_MARGIN, type Entry, LEASE_MS, type OtherEntry } from './entry.ts'
 
 export interface RequiredWait {
   readonly boundMs: number

@@ -1,10 +1,10 @@
 /** The argument of `db.shareWrites()`. */
-import { SESSION_OPTIONS } from '../session/session-options.js'
-import { keyOfObject } from '../store/shared-writes.js'
-import { describeValue } from '../support/describe-value.js'
-import { ConfigurationError } from '../support/errors.js'
-import { OBJECT_NAME } from '../support/object-name.js'
-import { checkOptions, type Kind, type Kinds } from '../support/options.js'
+import { SESSION_OPTIONS } from '../session/session-options.ts'
+import { keyOfObject } from '../store/shared-writes.ts'
+import { describeValue } from '../support/describe-value.ts'
+import { ConfigurationError } from '../support/errors.ts'
+import { OBJECT_NAME } from '../support/object-name.ts'
+import { checkOptions, type Kind, type Kinds } from '../support/options.ts'
 
 /** Who must see a write, besides its author. Each list may have up to 10,000 entries. */
 export interface Audience {

@@ -1,15 +1,15 @@
 /** Connects the entries of commit wait to an engine. */
 
-import { type EntryBoard, entryOf } from '../commit-wait/entry.js'
-import { InSync } from '../commit-wait/in-sync.js'
-import { syncLogger } from '../commit-wait/out-of-sync.js'
-import type { HealthContext } from '../commit-wait/replica-health.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import type { Node } from '../node/node.js'
-import type { Ladder } from '../routing/ladder.js'
-import { usesOnlyPrimary } from '../routing/primary.js'
-import { inBackground } from '../support/in-background.js'
-import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.js'
+import { type EntryBoard, entryOf } from '../commit-wait/entry.ts'
+import { InSync } from '../commit-wait/in-sync.ts'
+import { syncLogger } from '../commit-wait/out-of-sync.ts'
+import type { HealthContext } from '../commit-wait/replica-health.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { Node } from '../node/node.ts'
+import type { Ladder } from '../routing/ladder.ts'
+import { usesOnlyPrimary } from '../routing/primary.ts'
+import { inBackground } from '../support/in-background.ts'
+import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.ts'
 
 /** A process without commit wait reads the entries at most this often. */
 const CHECK_EVERY_MS = 10_000

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { checkOptions } from '../support/options.js'
-import { DATABASE_OPTIONS, type DatabaseConfig } from './database-config.js'
+import { checkOptions } from '../support/options.ts'
+import { DATABASE_OPTIONS, type DatabaseConfig } from './database-config.ts'
 
 const checking = (config: object) => () => checkOptions('tidemark()', config as DatabaseConfig, DATABASE_OPTIONS)
 

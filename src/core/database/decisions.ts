@@ -4,10 +4,10 @@
  * observe themselves.
  */
 
-import type { Cluster, Decision } from '../cluster/cluster.js'
-import type { EngineNode } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import type { Clock } from '../support/clock.js'
+import type { Cluster, Decision } from '../cluster/cluster.ts'
+import type { EngineNode } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import type { Clock } from '../support/clock.ts'
 
 /** How long to wait until a server has stored the decision that it is the primary. Then it is asked again. Milliseconds. */
 const TIMEOUT_MS = 5_000

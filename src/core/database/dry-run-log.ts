@@ -1,5 +1,5 @@
-import { OperatorLog } from '../events/operator-log.js'
-import type { DatabaseConfig } from './database-config.js'
+import { OperatorLog } from '../events/operator-log.ts'
+import type { DatabaseConfig } from './database-config.ts'
 
 /**
  * Where a dry run's lines go: to the logger's `info`, or to `log`, as NestJS names it. The result is the purpose of a dry run, so

@@ -1,9 +1,9 @@
 /** Tells the token store once a minute which positions every replica has reached. The store may forget these. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import { Position } from '../position/position.js'
-import type { StoredPositions } from '../store/stored-positions.js'
-import type { Clock, Timer } from '../support/clock.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { Position } from '../position/position.ts'
+import type { StoredPositions } from '../store/stored-positions.ts'
+import type { Clock, Timer } from '../support/clock.ts'
 
 const INTERVAL_MS = 60_000
 

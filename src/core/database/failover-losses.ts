@@ -10,14 +10,14 @@
  * committed in that time.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { EndedSamples, Sample } from '../cluster/primary-samples.js'
-import { publish } from '../events/events.js'
-import { describeLoss, type FailoverLoss } from '../events/failover-loss.js'
-import type { LostWriteDetector } from '../execution/lost-write-detector.js'
-import type { Verdict } from '../position/failover-verdict.js'
-import type { PositionEntry } from '../position/position.js'
-import { isLater } from '../position/timeline.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { EndedSamples, Sample } from '../cluster/primary-samples.ts'
+import { publish } from '../events/events.ts'
+import { describeLoss, type FailoverLoss } from '../events/failover-loss.ts'
+import type { LostWriteDetector } from '../execution/lost-write-detector.ts'
+import type { Verdict } from '../position/failover-verdict.ts'
+import type { PositionEntry } from '../position/position.ts'
+import { isLater } from '../position/timeline.ts'
 
 const ADVICE = 'Keep the disk of the old primary: it may still have them.'
 

@@ -1,9 +1,9 @@
 /** Lets Tidemark follow an authority: a system that chooses the primary, such as Patroni. */
-import { type Authority, AuthorityFollower } from '../cluster/authority.js'
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import type { EngineNode } from '../execution/engine.js'
-import type { Clock } from '../support/clock.js'
+import { type Authority, AuthorityFollower } from '../cluster/authority.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import type { EngineNode } from '../execution/engine.ts'
+import type { Clock } from '../support/clock.ts'
 
 interface Followed {
   readonly cluster: Cluster

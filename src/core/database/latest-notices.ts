@@ -1,9 +1,9 @@
 /** Logs what only the guarantee `latest` needs to explain: why reads fail without a primary, and why replicas are idle. */
-import type { Cluster } from '../cluster/cluster.js'
-import { listen } from '../events/events.js'
-import type { Unsubscribe } from '../node/node-list.js'
-import type { Clock } from '../support/clock.js'
-import { LowOffload, type LowOffloadParts } from './low-offload.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { listen } from '../events/events.ts'
+import type { Unsubscribe } from '../node/node-list.ts'
+import type { Clock } from '../support/clock.ts'
+import { LowOffload, type LowOffloadParts } from './low-offload.ts'
 
 export interface LatestNoticesParts extends LowOffloadParts {
   readonly cluster: Cluster

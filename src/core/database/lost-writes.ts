@@ -4,10 +4,10 @@
  * tells their number.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Position } from '../position/position.js'
-import { cutOffFrom } from '../position/timeline.js'
-import type { Clock } from '../support/clock.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Position } from '../position/position.ts'
+import { cutOffFrom } from '../position/timeline.ts'
+import type { Clock } from '../support/clock.ts'
 
 /** How long sessions with lost writes are counted before a log line tells their number. Milliseconds. */
 const GATHER_MS = 10_000

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import { PrimaryStatements } from '../events/primary-statements.js'
-import { LowOffload } from './low-offload.js'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import { PrimaryStatements } from '../events/primary-statements.ts'
+import { LowOffload } from './low-offload.ts'
 
 type Read = readonly [times: number, text: string, reason?: PrimaryReason | undefined, eachMs?: number]
 

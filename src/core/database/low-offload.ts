@@ -2,13 +2,13 @@
  * Notices when replication lag, or one statement, keeps most reads on the primary for minutes. With the guarantee `latest`
  * every answer is still right then, so nothing else would tell a team that its replicas are idle.
  */
-import type { DryRunHost } from '../dry-run/dry-run.js'
-import { describeReasons, MIN_READS, percent, type ReadSums, readsSince } from '../dry-run/dry-run-result.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import type { Listed } from '../events/primary-statements.js'
-import type { ReadCounts } from '../events/read-time.js'
-import { HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
+import type { DryRunHost } from '../dry-run/dry-run.ts'
+import { describeReasons, MIN_READS, percent, type ReadSums, readsSince } from '../dry-run/dry-run-result.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import type { Listed } from '../events/primary-statements.ts'
+import type { ReadCounts } from '../events/read-time.ts'
+import { HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.ts'
 
 /** Shares are measured over at least this time, and over at least `MIN_READS` reads. */
 const WINDOW_MS = 60_000

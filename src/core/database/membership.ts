@@ -1,15 +1,15 @@
 /** Lets servers join and leave a database while everything runs. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import type { Engine, EngineNode, NodeSpec } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import type { Ladder } from '../routing/ladder.js'
-import { checkQuorums } from '../routing/quorum.js'
-import { type WritePolicy, writeQuorumOf } from '../routing/write-policy.js'
-import { describeValue } from '../support/describe-value.js'
-import { ConfigurationError } from '../support/errors.js'
-import { skippedNodeWarning } from './start-checks.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import type { Engine, EngineNode, NodeSpec } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import type { Ladder } from '../routing/ladder.ts'
+import { checkQuorums } from '../routing/quorum.ts'
+import { type WritePolicy, writeQuorumOf } from '../routing/write-policy.ts'
+import { describeValue } from '../support/describe-value.ts'
+import { ConfigurationError } from '../support/errors.ts'
+import { skippedNodeWarning } from './start-checks.ts'
 
 export interface MembershipContext<S extends NodeSpec, N extends EngineNode> {
   readonly engine: Pick<Engine<S, N>, 'connect' | 'authority'>

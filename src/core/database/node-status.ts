@@ -1,11 +1,11 @@
 /** Describes the state of one node for the application. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { OutOfSync } from '../commit-wait/out-of-sync.js'
-import { clockSkewOf } from '../node/clock-skew.js'
-import type { Node } from '../node/node.js'
-import { type Role, splitTimeline } from '../position/timeline.js'
-import type { RegionLag } from '../regions/region-lag.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { OutOfSync } from '../commit-wait/out-of-sync.ts'
+import { clockSkewOf } from '../node/clock-skew.ts'
+import type { Node } from '../node/node.ts'
+import { type Role, splitTimeline } from '../position/timeline.ts'
+import type { RegionLag } from '../regions/region-lag.ts'
 
 /** What this process knows of one node. */
 export interface NodeStatus {

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { answer, clusterAt, promote, SYSTEM, T1 } from '../../../test/core/fixtures.js'
-import type { Cluster } from '../cluster/cluster.js'
-import { OperatorLog } from '../events/operator-log.js'
-import { Position } from '../position/position.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { Notices } from './notices.js'
+import { answer, clusterAt, promote, SYSTEM, T1 } from '../../../test/core/fixtures.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { OperatorLog } from '../events/operator-log.ts'
+import { Position } from '../position/position.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { Notices } from './notices.ts'
 
 const BEHIND =
   'warn: r1 has been more than 1 s behind for 30 s: users with newer writes read from other servers, and its remaining readers see stale data. ' +

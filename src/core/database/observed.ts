@@ -1,9 +1,9 @@
 /** The part of a database that dashboards and metrics use. It is the same for all engines. */
 
-import type { DryRunResult } from '../dry-run/dry-run-result.js'
-import type { Stats } from '../events/stats.js'
-import type { LowOffloadNotice } from './low-offload.js'
-import type { NodeStatus } from './node-status.js'
+import type { DryRunResult } from '../dry-run/dry-run-result.ts'
+import type { Stats } from '../events/stats.ts'
+import type { LowOffloadNotice } from './low-offload.ts'
+import type { NodeStatus } from './node-status.ts'
 
 /** The state of a node for dashboards and metrics. The position is text, as the engine writes it. */
 export interface ObservedNode extends Omit<NodeStatus, 'epoch' | 'applied' | 'behind'> {

@@ -1,15 +1,15 @@
 /** Tells the operator what replicas could serve while they are off, and why they serve little with `latest`. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import { DryRun, type DryRunHost } from '../dry-run/dry-run.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import type { Stats } from '../events/stats.js'
-import type { Clock } from '../support/clock.js'
-import type { DatabaseConfig } from './database-config.js'
-import { dryRunLogOf } from './dry-run-log.js'
-import { LatestNotices } from './latest-notices.js'
-import type { LowOffloadNotice } from './low-offload.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import { DryRun, type DryRunHost } from '../dry-run/dry-run.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { Stats } from '../events/stats.ts'
+import type { Clock } from '../support/clock.ts'
+import type { DatabaseConfig } from './database-config.ts'
+import { dryRunLogOf } from './dry-run-log.ts'
+import { LatestNotices } from './latest-notices.ts'
+import type { LowOffloadNotice } from './low-offload.ts'
 
 interface Reported {
   readonly cluster: Cluster

@@ -1,11 +1,11 @@
 /** Connects this process to another region that takes writes, by a second `Database` with that region's servers. */
-import { DEFAULT_NAME } from '../events/events.js'
-import type { EngineNode, Lease, NodeSpec } from '../execution/engine.js'
-import { splitTimeline } from '../position/timeline.js'
-import type { OtherRegion } from '../regions/regions.js'
-import { allWrites, EMPTY_HISTORY } from '../token/history.js'
-import type { Database } from './database.js'
-import type { DatabaseConfig } from './database-config.js'
+import { DEFAULT_NAME } from '../events/events.ts'
+import type { EngineNode, Lease, NodeSpec } from '../execution/engine.ts'
+import { splitTimeline } from '../position/timeline.ts'
+import type { OtherRegion } from '../regions/regions.ts'
+import { allWrites, EMPTY_HISTORY } from '../token/history.ts'
+import type { Database } from './database.ts'
+import type { DatabaseConfig } from './database-config.ts'
 
 /** The first poll opens a connection. With TLS and a password that takes up to ten round trips, of up to 400 ms each. */
 const FAR_TIMEOUT_MS = 4_000

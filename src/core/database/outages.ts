@@ -12,15 +12,15 @@
  * All times are measured on this process' own clock. All problems are checked whenever a node has answered or failed
  * to.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import { isUnfit, type KnownServer } from '../node/known-servers.js'
-import type { Node } from '../node/node.js'
-import { isTooOld } from '../routing/pick-replica.js'
-import { FAR_BEHIND_MS, HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
-import type { Guarantee } from '../token/history.js'
-import { refusalOf } from './primaries.js'
-import { effectOfNoPrimary } from './start-checks.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import { isUnfit, type KnownServer } from '../node/known-servers.ts'
+import type { Node } from '../node/node.ts'
+import { isTooOld } from '../routing/pick-replica.ts'
+import { FAR_BEHIND_MS, HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.ts'
+import type { Guarantee } from '../token/history.ts'
+import { refusalOf } from './primaries.ts'
+import { effectOfNoPrimary } from './start-checks.ts'
 
 const HELD = `${HYSTERESIS_DEFAULTS.holdMs / 1_000} s`
 const STUCK_HOLD_MS = 3_000

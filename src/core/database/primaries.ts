@@ -1,7 +1,7 @@
 /** Logs for the operator when another server becomes the primary, and when Tidemark refuses to use a server. */
-import type { Cluster } from '../cluster/cluster.js'
-import { isOnOlderTimeline } from '../failover/diverged-standby.js'
-import type { Node } from '../node/node.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { isOnOlderTimeline } from '../failover/diverged-standby.ts'
+import type { Node } from '../node/node.ts'
 
 export class Primaries {
   readonly #cluster: Cluster

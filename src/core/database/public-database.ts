@@ -1,13 +1,13 @@
 /** What the author of an engine sees of a database. `database.ts` implements it. */
 
-import type { Stats } from '../events/stats.js'
-import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
-import type { SessionContext } from '../session/base-session.js'
-import type { TokenStore } from '../store/token-store.js'
-import { Database as DatabaseImpl } from './database.js'
-import type { DatabaseConfig } from './database-config.js'
-import type { NodeStatus } from './node-status.js'
-import type { Executor } from './public-executor.js'
+import type { Stats } from '../events/stats.ts'
+import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.ts'
+import type { SessionContext } from '../session/base-session.ts'
+import type { TokenStore } from '../store/token-store.ts'
+import { Database as DatabaseImpl } from './database.ts'
+import type { DatabaseConfig } from './database-config.ts'
+import type { NodeStatus } from './node-status.ts'
+import type { Executor } from './public-executor.ts'
 
 /**
  * The part of a database that is the same for every engine: the nodes, their monitor and the executor. The constructor opens no

@@ -1,16 +1,16 @@
 /** What the author of an engine sees of the executor. `executor.ts` implements it. */
 
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import type { ReadOptions } from '../read/read-options.js'
-import type { SendRead } from '../read/reads.js'
-import type { Session } from '../session/public-session.js'
-import type { TokenlessGuarantee } from '../token/history.js'
-import type { Transaction } from '../transaction/public-transaction.js'
-import type { BeginOptions } from '../transaction/transaction-starter.js'
-import type { TransactionLink } from '../transaction/transaction-steps.js'
-import type { WriteOptions } from '../write/write-options.js'
-import type { SendWrite } from '../write/writes.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import type { ReadOptions } from '../read/read-options.ts'
+import type { SendRead } from '../read/reads.ts'
+import type { Session } from '../session/public-session.ts'
+import type { TokenlessGuarantee } from '../token/history.ts'
+import type { Transaction } from '../transaction/public-transaction.ts'
+import type { BeginOptions } from '../transaction/transaction-starter.ts'
+import type { TransactionLink } from '../transaction/transaction-steps.ts'
+import type { WriteOptions } from '../write/write-options.ts'
+import type { SendWrite } from '../write/writes.ts'
 
 /** Says for whom a statement runs: a session, no session on any replica (`eventual`), or no session on the `primary`. */
 export type Scope = Session | 'eventual' | 'primary'

@@ -1,6 +1,6 @@
 /** Logs problems that every request may have again, without flooding the log. */
-import { publish } from '../events/events.js'
-import type { OperatorLog } from '../events/operator-log.js'
+import { publish } from '../events/events.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
 
 const PERIOD_MS = 60_000
 const MAX_LINES = 10

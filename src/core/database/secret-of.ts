@@ -1,8 +1,8 @@
 /** Chooses the secret that signs a database's tokens. */
 import { randomBytes } from 'node:crypto'
-import { secretOrRandom } from '../token/codec.js'
-import { isTokenless } from '../token/history.js'
-import type { DatabaseConfig } from './database-config.js'
+import { secretOrRandom } from '../token/codec.ts'
+import { isTokenless } from '../token/history.ts'
+import type { DatabaseConfig } from './database-config.ts'
 
 /**
  * `latest` and commit wait need no token, and so no secret. But one session may still choose another guarantee. Its

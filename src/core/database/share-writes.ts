@@ -1,11 +1,11 @@
 /** The steps of `db.shareWrites()`. */
 
-import type { OperatorLog } from '../events/operator-log.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { Session } from '../session/session.js'
-import { isTokenless } from '../token/history.js'
-import { type Audience, keysOf } from './audience.js'
-import type { Executor } from './executor.js'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { Session } from '../session/session.ts'
+import { isTokenless } from '../token/history.ts'
+import { type Audience, keysOf } from './audience.ts'
+import type { Executor } from './executor.ts'
 
 const SHARES_WITHOUT_STORE =
   'shareWrites() has named users, but there is no token store, so they can miss the write. Pass the option store to tidemark() in every process'

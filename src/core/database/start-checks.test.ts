@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { clusterAt } from '../../../test/core/fixtures.js'
-import type { Cluster } from '../cluster/cluster.js'
-import { ConfigurationError } from '../support/errors.js'
-import { logProblems } from './start-checks.js'
+import { clusterAt } from '../../../test/core/fixtures.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { ConfigurationError } from '../support/errors.ts'
+import { logProblems } from './start-checks.ts'
 
 function warningsAtStart(cluster: Cluster): string[] {
   const warnings: string[] = []

@@ -1,9 +1,9 @@
 /** Checks the nodes when a database starts, and tells the operator what is wrong with them. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../node/node.js'
-import type { Clock } from '../support/clock.js'
-import { ConfigurationError } from '../support/errors.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Node } from '../node/node.ts'
+import type { Clock } from '../support/clock.ts'
+import { ConfigurationError } from '../support/errors.ts'
 
 const TRIES_AT_START = 5
 const NO_CONNECTION_ADVICE = 'Check the host, port, user, password and database in each URL, and that the servers are running.'

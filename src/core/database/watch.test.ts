@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { Watch } from './watch.js'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { Watch } from './watch.ts'
 
 const LOOK_MS = 5
 

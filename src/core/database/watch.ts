@@ -15,7 +15,7 @@
  * timer has told it. So Tidemark notes when it last asked a server. It trusts the known state only for a short time
  * after that.
  */
-import type { Clock } from '../support/clock.js'
+import type { Clock } from '../support/clock.ts'
 
 export interface WatchOptions {
   readonly clock: Clock

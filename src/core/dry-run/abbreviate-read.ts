@@ -1,5 +1,5 @@
 /** Shortens a read to its main table, because an ORM's column list would fill a log line. */
-import { selectLists } from '../events/select-lists.js'
+import { selectLists } from '../events/select-lists.ts'
 
 /** A quoted name can contain anything, including a line break. Only ordinary names go into the log. */
 const PRINTABLE_NAME = /^["`]?[\p{L}_][\p{L}\d_$."`-]{0,130}$/u

@@ -1,5 +1,5 @@
 /** What a dry run's result says about the reads that would stay on the primary. */
-import type { PrimaryReason } from '../events/primary-reason.js'
+import type { PrimaryReason } from '../events/primary-reason.ts'
 
 export interface Advice {
   /** Continues a sentence that begins with a share of the reads, such as "7%". */

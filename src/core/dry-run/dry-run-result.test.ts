@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { Histogram } from '../events/histogram.js'
-import type { Counts } from '../events/stats.js'
-import { abbreviateRead } from './abbreviate-read.js'
-import { type DryRunFacts, dryRunResult } from './dry-run-result.js'
+import { Histogram } from '../events/histogram.ts'
+import type { Counts } from '../events/stats.ts'
+import { abbreviateRead } from './abbreviate-read.ts'
+import { type DryRunFacts, dryRunResult } from './dry-run-result.ts'
 
 function lagOf(...samples: number[]) {
   const histogram = new Histogram()

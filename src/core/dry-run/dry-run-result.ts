@@ -1,11 +1,11 @@
 /** Turns the statistics of a dry run into sentences, for the log and the dashboard. */
-import { type HistogramSnapshot, quantile } from '../events/histogram.js'
-import type { Listed } from '../events/primary-statements.js'
-import { type ReadCounts, reasonsByTime } from '../events/read-time.js'
-import type { Counts } from '../events/stats.js'
-import type { Guarantee } from '../token/history.js'
-import { abbreviateRead } from './abbreviate-read.js'
-import { ADVICE, BEHIND_WITH_LATEST, type Remedies } from './advice.js'
+import { type HistogramSnapshot, quantile } from '../events/histogram.ts'
+import type { Listed } from '../events/primary-statements.ts'
+import { type ReadCounts, reasonsByTime } from '../events/read-time.ts'
+import type { Counts } from '../events/stats.ts'
+import type { Guarantee } from '../token/history.ts'
+import { abbreviateRead } from './abbreviate-read.ts'
+import { ADVICE, BEHIND_WITH_LATEST, type Remedies } from './advice.ts'
 
 /** With fewer reads, the application's startup would decide the result. */
 export const MIN_READS = 100

@@ -8,17 +8,17 @@
  * **Read in this order:** `routing/replicas-off.ts`, which predicts each read, this file, `lag-sampler.ts`, and
  * `dry-run-result.ts`.
  */
-import { listen } from '../events/events.js'
-import { Histogram } from '../events/histogram.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import type { Listed } from '../events/primary-statements.js'
-import type { ReadCounts } from '../events/read-time.js'
-import { isReadable } from '../routing/pick-replica.js'
-import type { Timer } from '../support/clock.js'
-import type { Guarantee } from '../token/history.js'
-import type { Remedies } from './advice.js'
-import { type DryRunResult, dryRunResult, MIN_READS, readsSince } from './dry-run-result.js'
-import { LagSampler, type LagSamplerParts } from './lag-sampler.js'
+import { listen } from '../events/events.ts'
+import { Histogram } from '../events/histogram.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { Listed } from '../events/primary-statements.ts'
+import type { ReadCounts } from '../events/read-time.ts'
+import { isReadable } from '../routing/pick-replica.ts'
+import type { Timer } from '../support/clock.ts'
+import type { Guarantee } from '../token/history.ts'
+import type { Remedies } from './advice.ts'
+import { type DryRunResult, dryRunResult, MIN_READS, readsSince } from './dry-run-result.ts'
+import { LagSampler, type LagSamplerParts } from './lag-sampler.ts'
 
 const CHECK_AFTER_MS = 60_000
 const REPEAT_AFTER_MS = 3_600_000

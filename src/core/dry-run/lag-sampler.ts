@@ -12,14 +12,14 @@
  * the primary, and measure how long they would have waited. The other reads take the last such result for their own. A sample
  * lasts as long as the costliest read so far may wait (`routing/read-cost.ts`), and ends as soon as a replica has the position.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import { isReadable } from '../routing/pick-replica.js'
-import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { inBackground } from '../support/in-background.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import { isReadable } from '../routing/pick-replica.ts'
+import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { inBackground } from '../support/in-background.ts'
 
 /** The regular polls reveal a longer lag. */
 const MAX_DELAY_MS = 500

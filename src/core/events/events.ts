@@ -11,10 +11,10 @@
  * **Read in this order:** this file, `outcome.ts`, `stats.ts`, `operator-log.ts`.
  */
 import { channel } from 'node:diagnostics_channel'
-import type { Verdict } from '../position/failover-verdict.js'
-import type { TokenRejection } from '../token/layout.js'
-import type { FailoverLoss } from './failover-loss.js'
-import type { Outcome } from './outcome.js'
+import type { Verdict } from '../position/failover-verdict.ts'
+import type { TokenRejection } from '../token/layout.ts'
+import type { FailoverLoss } from './failover-loss.ts'
+import type { Outcome } from './outcome.ts'
 
 /** Part of every event: the name of the database, as given by `name` in its configuration. */
 interface About {

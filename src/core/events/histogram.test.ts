@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { BUCKETS_MS, Histogram, quantile, recordedBetween } from './histogram.js'
+import { BUCKETS_MS, Histogram, quantile, recordedBetween } from './histogram.ts'
 
 test('an estimated quantile lies in the same bucket as the exact one', async () => {
   await fc.assert(

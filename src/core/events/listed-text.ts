@@ -1,7 +1,7 @@
 /** A statement's text as `db.reasons()` and the statement log show it: without values, and short. */
 import { LRUCache } from 'lru-cache'
-import { selectLists } from './select-lists.js'
-import { withoutSettingValues } from './without-setting-values.js'
+import { selectLists } from './select-lists.ts'
+import { withoutSettingValues } from './without-setting-values.ts'
 
 const MAX_CHARACTERS = 1_000
 /** Of a read that is still too long without its columns, the end stays too, because its WHERE tells it from the others. */

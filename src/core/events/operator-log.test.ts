@@ -1,7 +1,7 @@
 import { fastify } from 'fastify'
 import { afterEach, expect, test, vi } from 'vitest'
-import { recordedLog } from '../../../test/core/recorded-log.js'
-import { type Logger, OperatorLog } from './operator-log.js'
+import { recordedLog } from '../../../test/core/recorded-log.ts'
+import { type Logger, OperatorLog } from './operator-log.ts'
 
 afterEach(() => vi.restoreAllMocks())
 

@@ -1,6 +1,6 @@
 /** The outcome of a read: where it was served and what was guaranteed. */
-import type { Guarantee } from '../token/history.js'
-import type { PrimaryReason } from './primary-reason.js'
+import type { Guarantee } from '../token/history.ts'
+import type { PrimaryReason } from './primary-reason.ts'
 
 /**
  * Why a read fell back: the primary served it, or a rung with a weaker guarantee, although the ladder has an earlier

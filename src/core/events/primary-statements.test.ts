@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { heaviestReads, listedText, PrimaryStatements } from './primary-statements.js'
+import { heaviestReads, listedText, PrimaryStatements } from './primary-statements.ts'
 
 test('statements are counted without their values, for each reason, the most frequent first', () => {
   const statements = new PrimaryStatements(text => (text.includes("'") ? undefined : text.replace(/\d+/g, '?')))

@@ -4,9 +4,9 @@
  *
  * It has an event of its own, because the proxy counts a read on the primary before it sends it.
  */
-import { publish } from './events.js'
-import type { PrimaryReason } from './primary-reason.js'
-import type { Stats } from './stats.js'
+import { publish } from './events.ts'
+import type { PrimaryReason } from './primary-reason.ts'
+import type { Stats } from './stats.ts'
 
 /** `reason`: why the primary served the read, or `undefined` for a replica. */
 export function noteReadTime(db: string, reason: PrimaryReason | undefined, durationMs: number): void {

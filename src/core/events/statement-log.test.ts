@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { CollectedLog } from '../../../test/support/statement-log.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import type { Outcome } from './outcome.js'
-import { LoggedStatement } from './statement-log.js'
+import { CollectedLog } from '../../../test/support/statement-log.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import type { Outcome } from './outcome.ts'
+import { LoggedStatement } from './statement-log.ts'
 
 test('separates the time until the answer from the wait after it', async () => {
   using log = new CollectedLog()

@@ -5,9 +5,9 @@
  * and the line names the last server. While the log is off, no such object exists.
  */
 import { debuglog } from 'node:util'
-import type { Clock } from '../support/clock.js'
-import type { Outcome } from './outcome.js'
-import type { PrimaryReason } from './primary-reason.js'
+import type { Clock } from '../support/clock.ts'
+import type { Outcome } from './outcome.ts'
+import type { PrimaryReason } from './primary-reason.ts'
 
 const debug = debuglog('tidemark')
 

@@ -4,11 +4,11 @@
  * The counts come from published events, so the code that serves queries does not know about them. The number
  * of different names is limited. So rungs or policies with ever new names cannot use up the memory.
  */
-import { isLater } from '../position/timeline.js'
-import { type Events, type Listeners, listen } from './events.js'
-import type { FailoverLoss } from './failover-loss.js'
-import { Histogram, type HistogramSnapshot } from './histogram.js'
-import type { Outcome } from './outcome.js'
+import { isLater } from '../position/timeline.ts'
+import { type Events, type Listeners, listen } from './events.ts'
+import type { FailoverLoss } from './failover-loss.ts'
+import { Histogram, type HistogramSnapshot } from './histogram.ts'
+import type { Outcome } from './outcome.ts'
 
 /** The greatest number of names that are counted separately, for example names of rungs. All others count as {@link OTHER}. */
 export const MAX_NAMES = 50

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { withoutValues as onMysql } from '../../engines/mysql/statement/without-values.js'
-import { withoutValues as onPostgres } from '../../engines/postgres/without-values.js'
-import { listedText } from './primary-statements.js'
+import { withoutValues as onMysql } from '../../engines/mysql/statement/without-values.ts'
+import { withoutValues as onPostgres } from '../../engines/postgres/without-values.ts'
+import { listedText } from './primary-statements.ts'
 
 test.each([
   ['SET app.key = "secret"', 'SET app.key = ?'],

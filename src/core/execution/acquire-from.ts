@@ -1,5 +1,5 @@
-import type { ConnectionWait } from '../fairness/connection-wait.js'
-import type { EngineNode, Lease } from './engine.js'
+import type { ConnectionWait } from '../fairness/connection-wait.ts'
+import type { EngineNode, Lease } from './engine.ts'
 
 /** Waits for a connection of `target`. Other people's engines implement `acquired`, so its parameters must stay. */
 export function acquireFrom<L extends Lease>(target: EngineNode<L>, wait: ConnectionWait): Promise<L> {

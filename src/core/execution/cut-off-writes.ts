@@ -13,13 +13,13 @@
  * **Known limit.** Once the WAL has grown past an LSN, nothing shows that other records have taken its place.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import { MAX_OFFSET, Position } from '../position/position.js'
-import { cutOffFrom } from '../position/timeline.js'
-import type { Fence } from '../routing/fence.js'
-import type { Session } from '../session/session.js'
-import { allWrites } from '../token/history.js'
-import { pollPrimary, type SettlingContext } from './settle-by-primary.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { MAX_OFFSET, Position } from '../position/position.ts'
+import { cutOffFrom } from '../position/timeline.ts'
+import type { Fence } from '../routing/fence.ts'
+import type { Session } from '../session/session.ts'
+import { allWrites } from '../token/history.ts'
+import { pollPrimary, type SettlingContext } from './settle-by-primary.ts'
 
 /** Marks the session's cut-off positions. Returns `undefined` in the normal case. Takes a limited time; never rejects. */
 export function findCutOffWrites(session: Session, context: SettlingContext): Promise<void> | undefined {

@@ -1,9 +1,9 @@
 /** The errors that tell a caller what a failover, or another region's delay, means for its write. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Verdict } from '../position/failover-verdict.js'
-import { readablePosition, readableTimeline } from '../position/readable-position.js'
-import { TidemarkError } from '../support/errors.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Verdict } from '../position/failover-verdict.ts'
+import { readablePosition, readableTimeline } from '../position/readable-position.ts'
+import { TidemarkError } from '../support/errors.ts'
 
 /**
  * How a session reports that a failover may have lost its writes. With `error`, the next read rejects, once. With `reissue`,

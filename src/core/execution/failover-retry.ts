@@ -11,11 +11,11 @@
  * a request is retried only if the primary has gone or changed since its attempt began, and `lost-executions.ts` limits how often.
  */
 
-import { NotServedError } from '../routing/not-served-error.js'
-import { untilAborted } from '../support/until-aborted.js'
-import { NoPrimaryError } from './errors.js'
-import type { FailoverWait, PrimaryNeed } from './failover-wait.js'
-import { isLostExecution, LostExecutions } from './lost-executions.js'
+import { NotServedError } from '../routing/not-served-error.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import { NoPrimaryError } from './errors.ts'
+import type { FailoverWait, PrimaryNeed } from './failover-wait.ts'
+import { isLostExecution, LostExecutions } from './lost-executions.ts'
 
 export class FailoverRetry {
   /** A request waits only once for `FailoverWait.confirming`, so that the errors of others cannot starve it. */

@@ -13,10 +13,10 @@
  * A waiting request holds no connection and no slot. `failover-retry.ts` decides which requests may wait.
  */
 
-import { type FailoverWaitState, publish } from '../events/events.js'
-import type { Node } from '../node/node.js'
-import type { EngineNode, Lease } from './engine.js'
-import type { ExecutionContext } from './execution-context.js'
+import { type FailoverWaitState, publish } from '../events/events.ts'
+import type { Node } from '../node/node.ts'
+import type { EngineNode, Lease } from './engine.ts'
+import type { ExecutionContext } from './execution-context.ts'
 
 /** Further requests fail at once. */
 export const MAX_FAILOVER_WAITERS = 5_000

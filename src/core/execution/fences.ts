@@ -3,19 +3,19 @@
  * primary has.
  */
 
-import { publish } from '../events/events.js'
-import type { Position } from '../position/position.js'
-import { type Fence, fenceOf, keptOf } from '../routing/fence.js'
-import { endAppliedRedirect } from '../session/redirect-floor.js'
-import type { Session } from '../session/session.js'
-import { neededBy } from '../token/history.js'
-import type { ScopeId } from '../token/scope.js'
-import type { EngineNode, Lease } from './engine.js'
-import { LostWriteError, NotArrivedError } from './errors.js'
-import type { ExecutionContext } from './execution-context.js'
-import { withFloor } from './floors.js'
-import { positionOfWriter } from './position-of-writer.js'
-import type { PrimaryAccess } from './primary-access.js'
+import { publish } from '../events/events.ts'
+import type { Position } from '../position/position.ts'
+import { type Fence, fenceOf, keptOf } from '../routing/fence.ts'
+import { endAppliedRedirect } from '../session/redirect-floor.ts'
+import type { Session } from '../session/session.ts'
+import { neededBy } from '../token/history.ts'
+import type { ScopeId } from '../token/scope.ts'
+import type { EngineNode, Lease } from './engine.ts'
+import { LostWriteError, NotArrivedError } from './errors.ts'
+import type { ExecutionContext } from './execution-context.ts'
+import { withFloor } from './floors.ts'
+import { positionOfWriter } from './position-of-writer.ts'
+import type { PrimaryAccess } from './primary-access.ts'
 
 export class Fences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>

@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { answer, clusterAt, fallSilent, T1, T2 } from '../../../test/core/fixtures.js'
-import type { Cluster } from '../cluster/cluster.js'
-import { Node } from '../node/node.js'
-import type { Lease } from './engine.js'
-import { InFlight, type Use } from './in-flight.js'
+import { answer, clusterAt, fallSilent, T1, T2 } from '../../../test/core/fixtures.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { Node } from '../node/node.ts'
+import type { Lease } from './engine.ts'
+import { InFlight, type Use } from './in-flight.ts'
 
 let cluster: Cluster
 let inFlight: InFlight<Lease>

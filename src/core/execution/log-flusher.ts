@@ -12,11 +12,11 @@
  * **Flushes are shared and limited.** One is under way at a time. On a busy primary the next commit flushes anyway, so
  * each position first gets a moment for that. The moment shrinks while nobody else flushes.
  */
-import type { Timer } from '../support/clock.js'
-import { describeError } from '../support/describe-error.js'
-import { inBackground } from '../support/in-background.js'
-import type { EngineNode, Lease } from './engine.js'
-import type { ExecutionContext } from './execution-context.js'
+import type { Timer } from '../support/clock.ts'
+import { describeError } from '../support/describe-error.ts'
+import { inBackground } from '../support/in-background.ts'
+import type { EngineNode, Lease } from './engine.ts'
+import type { ExecutionContext } from './execution-context.ts'
 
 /** The range of the delay for a position that a caller waits for. */
 const MIN_DELAY_MS = 1

@@ -1,11 +1,11 @@
 /** Decides after an error whether its node counts as unreachable, and whether another node may serve the read. */
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import type { Node } from '../node/node.js'
-import { Reroute } from '../routing/reroute.js'
-import { untilAborted } from '../support/until-aborted.js'
-import { explainConnectError, markConnectError } from './connect-errors.js'
-import type { Engine } from './engine.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import type { Node } from '../node/node.ts'
+import { Reroute } from '../routing/reroute.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import { explainConnectError, markConnectError } from './connect-errors.ts'
+import type { Engine } from './engine.ts'
 
 export interface NodeErrorsContext {
   readonly engine: Pick<Engine, 'rerouteReasonOf'>

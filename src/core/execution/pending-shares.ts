@@ -14,8 +14,8 @@
  * - A call outside all requests and jobs may still come from one that has lost its async context, as callbacks can. The COMMIT
  *   then lacks that context too. If the COMMIT has it, the transaction is a stranger's, and must not wait for the call's audience.
  */
-import type { Session } from '../session/session.js'
-import type { SharedWrites } from '../store/shared-writes.js'
+import type { Session } from '../session/session.ts'
+import type { SharedWrites } from '../store/shared-writes.ts'
 
 /** A transaction with more keys shares with everybody. */
 const MAX_PENDING_KEYS = 20_000

@@ -1,9 +1,9 @@
 /** Asks a server for the end of the log that it writes. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Position } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
-import type { EngineNode, Lease } from './engine.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Position } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
+import type { EngineNode, Lease } from './engine.ts'
 
 /** How long to wait for a server's answer to a position query. Milliseconds. */
 export const LOCATE_TIMEOUT_MS = 1_000

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, promote } from '../../../test/core/fixtures.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { InFlight } from './in-flight.js'
-import { PrimaryAccess } from './primary-access.js'
+import { answer, clusterAt, promote } from '../../../test/core/fixtures.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { InFlight } from './in-flight.ts'
+import { PrimaryAccess } from './primary-access.ts'
 
 /** `r2` is chosen as the primary, and its timeline has the same number as that of `r1`. */
 function whileRenumbering() {

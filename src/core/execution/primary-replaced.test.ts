@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { clusterAt, SECRET, T1, T2 } from '../../../test/core/fixtures.js'
-import { Position } from '../position/position.js'
-import { Session } from '../session/session.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { TokenCodec } from '../token/codec.js'
-import type { Lease } from './engine.js'
-import { checkArrived, PrimaryReplaced } from './primary-replaced.js'
+import { clusterAt, SECRET, T1, T2 } from '../../../test/core/fixtures.ts'
+import { Position } from '../position/position.ts'
+import { Session } from '../session/session.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { TokenCodec } from '../token/codec.ts'
+import type { Lease } from './engine.ts'
+import { checkArrived, PrimaryReplaced } from './primary-replaced.ts'
 
 test('writes of other regions that had arrived must arrive again after a failover, before anything is sent', () => {
   const clock = new VirtualClock()

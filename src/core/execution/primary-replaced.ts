@@ -1,6 +1,6 @@
-import type { Session } from '../session/session.js'
-import type { Lease } from './engine.js'
-import type { NodeLease } from './execution-context.js'
+import type { Session } from '../session/session.ts'
+import type { Lease } from './engine.ts'
+import type { NodeLease } from './execution-context.ts'
 
 /**
  * Thrown inside of the executor: a statement has waited for the primary of its region, and another server has become the

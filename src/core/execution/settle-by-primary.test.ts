@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, SECRET, T1 } from '../../../test/core/fixtures.js'
-import { Monitor } from '../cluster/monitor.js'
-import { WaitingRoom } from '../cluster/waiting-room.js'
-import { fenceOf } from '../routing/fence.js'
-import { Session } from '../session/session.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { TokenCodec } from '../token/codec.js'
-import { settleByPrimary } from './settle-by-primary.js'
+import { answer, clusterAt, SECRET, T1 } from '../../../test/core/fixtures.ts'
+import { Monitor } from '../cluster/monitor.ts'
+import { WaitingRoom } from '../cluster/waiting-room.ts'
+import { fenceOf } from '../routing/fence.ts'
+import { Session } from '../session/session.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { TokenCodec } from '../token/codec.ts'
+import { settleByPrimary } from './settle-by-primary.ts'
 
 /** The primary was at 10 when it was last asked. `says`: where it is now; `undefined`: it does not tell. */
 function open(says: number | undefined = 12) {

@@ -13,11 +13,11 @@
  * the primary may serve it.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import type { Position } from '../position/position.js'
-import type { Session } from '../session/session.js'
-import type { Clock } from '../support/clock.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import type { Position } from '../position/position.ts'
+import type { Session } from '../session/session.ts'
+import type { Clock } from '../support/clock.ts'
 
 export interface SettlingContext {
   readonly cluster: Cluster

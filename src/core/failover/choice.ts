@@ -1,7 +1,7 @@
 /** The results of `choosePrimary`. */
 
-import type { Node } from '../node/node.js'
-import type { Claim } from './claim.js'
+import type { Node } from '../node/node.ts'
+import type { Claim } from './claim.ts'
 
 /** Each rule is a function of the same name in `choose-primary.ts`. `operator` shares that of `authority`. */
 export type Rule = 'operator' | 'authority' | 'start' | 'decision' | 'followed' | 'restart' | 'failover' | 'incumbent'

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { answer, SYSTEM } from '../../../test/core/fixtures.js'
-import { Node } from '../node/node.js'
-import { lineageOf } from '../position/timeline.js'
-import { choosePrimary, SILENT_AFTER } from './choose-primary.js'
-import type { Claim } from './claim.js'
-import { Claims } from './claims.js'
-import type { Evidence } from './evidence.js'
-import { whyNoPrimary } from './why-refused.js'
+import { answer, SYSTEM } from '../../../test/core/fixtures.ts'
+import { Node } from '../node/node.ts'
+import { lineageOf } from '../position/timeline.ts'
+import { choosePrimary, SILENT_AFTER } from './choose-primary.ts'
+import type { Claim } from './claim.ts'
+import { Claims } from './claims.ts'
+import type { Evidence } from './evidence.ts'
+import { whyNoPrimary } from './why-refused.ts'
 
 /** A server writes a timeline, or follows one. Timeline n began at the time 10 n. The last polls were at 100. */
 type Server = Partial<

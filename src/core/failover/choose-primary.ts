@@ -50,8 +50,8 @@
  * - During a network partition, a process goes on with the side that it sees.
  */
 
-import type { Node } from '../node/node.js'
-import type { Choice, NoPrimaryReason, Rule } from './choice.js'
+import type { Node } from '../node/node.ts'
+import type { Choice, NoPrimaryReason, Rule } from './choice.ts'
 import {
   type Claim,
   countsAsEvidence,
@@ -64,10 +64,10 @@ import {
   newestOf,
   outranks,
   witnessAgainst,
-} from './claim.js'
-import { type Evidence, isCandidate, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.js'
-import { mayHaveOnlyCascade, stillFollowed, withoutCascades } from './followers.js'
-import { isPointedAt, soleOfCluster, standbyOfUnreachableSource } from './gtid-claims.js'
+} from './claim.ts'
+import { type Evidence, isCandidate, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.ts'
+import { mayHaveOnlyCascade, stillFollowed, withoutCascades } from './followers.ts'
+import { isPointedAt, soleOfCluster, standbyOfUnreachableSource } from './gtid-claims.ts'
 
 /**
  * The primary is *silent* after this many polls in a row without an answer. One is not enough: a primary may stall for a

@@ -3,8 +3,8 @@
  * `choose-primary.ts` decides which server is the primary.
  */
 
-import type { Node } from '../node/node.js'
-import { type Observation, type Senders, splitTimeline } from '../position/timeline.js'
+import type { Node } from '../node/node.ts'
+import { type Observation, type Senders, splitTimeline } from '../position/timeline.ts'
 
 /** The ID (`timelineId`) of a database system's first timeline. Each promotion begins a timeline with a higher ID. */
 export const FIRST_TIMELINE_ID = 1

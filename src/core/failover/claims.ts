@@ -20,10 +20,10 @@
  * moves there. Otherwise the one promotion would look like two.
  */
 
-import type { Node } from '../node/node.js'
-import { type Observation, renumbered } from '../position/timeline.js'
-import { RecentMap } from '../support/recent-map.js'
-import { type Claim, FIRST_TIMELINE_ID, type KnownBefore } from './claim.js'
+import type { Node } from '../node/node.ts'
+import { type Observation, renumbered } from '../position/timeline.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { type Claim, FIRST_TIMELINE_ID, type KnownBefore } from './claim.ts'
 
 const MAX_INCARNATIONS = 64
 

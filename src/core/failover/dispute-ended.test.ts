@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, fallSilent, newCluster } from '../../../test/core/fixtures.js'
+import { answer, fallSilent, newCluster } from '../../../test/core/fixtures.ts'
 
 test('when a decision ends a dispute, the other server is a stray: it does not take over when the primary falls silent', () => {
   const cluster = newCluster(1)

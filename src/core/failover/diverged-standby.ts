@@ -10,10 +10,10 @@
  *   {@link GRACE_MS} after the failover.
  */
 
-import type { Node, NodeProblem } from '../node/node.js'
-import type { Verdict } from '../position/failover-verdict.js'
-import { readableTimeline } from '../position/readable-position.js'
-import { isLater } from '../position/timeline.js'
+import type { Node, NodeProblem } from '../node/node.ts'
+import type { Verdict } from '../position/failover-verdict.ts'
+import { readableTimeline } from '../position/readable-position.ts'
+import { isLater } from '../position/timeline.ts'
 
 /** A standby that can follow the new primary does so within this time after a failover. Milliseconds. */
 export const GRACE_MS = 30_000

@@ -1,11 +1,11 @@
 /** Server B was promoted at the replica's address `r`. Then the declared primary's address `p` follows it. */
 import { describe, expect, test } from 'vitest'
-import { answer, fallSilent, T2 } from '../../../test/core/fixtures.js'
-import { Cluster } from '../cluster/cluster.js'
-import type { Lease } from '../execution/engine.js'
-import { InFlight } from '../execution/in-flight.js'
-import { Node } from '../node/node.js'
-import type { Observation } from '../position/timeline.js'
+import { answer, fallSilent, T2 } from '../../../test/core/fixtures.ts'
+import { Cluster } from '../cluster/cluster.ts'
+import type { Lease } from '../execution/engine.ts'
+import { InFlight } from '../execution/in-flight.ts'
+import { Node } from '../node/node.ts'
+import type { Observation } from '../position/timeline.ts'
 
 function afterPromotion(hasAuthority: boolean, declaredPrimary = true) {
   const cluster = new Cluster([{ id: 'p', declaredPrimary }, { id: 'r' }])

@@ -2,8 +2,8 @@
  * Finds two addresses that lead to one server. That happens for a time when a writer's and a reader's name change places.
  * The server must count once: not as two replicas of a quorum, and not as its own rival for the primary's role.
  */
-import type { Node, NodeProblem } from '../node/node.js'
-import { SILENT_AFTER } from './choose-primary.js'
+import type { Node, NodeProblem } from '../node/node.ts'
+import { SILENT_AFTER } from './choose-primary.ts'
 
 /**
  * The declared primary's address, if it leads to the same writable server as `chosen`. It is the better one, because a

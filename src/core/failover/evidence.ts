@@ -1,8 +1,8 @@
 /** The input of `choosePrimary`, and the comparisons of a promoted server with the primary in use. */
 
-import type { Node } from '../node/node.js'
-import { type Claim, FIRST_TIMELINE_ID, isPromotedAfter, operatorRankOf } from './claim.js'
-import type { Claims } from './claims.js'
+import type { Node } from '../node/node.ts'
+import { type Claim, FIRST_TIMELINE_ID, isPromotedAfter, operatorRankOf } from './claim.ts'
+import type { Claims } from './claims.ts'
 
 export interface Evidence {
   readonly nodes: readonly Node[]

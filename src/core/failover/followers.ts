@@ -17,10 +17,10 @@
  * `pg_monitor`, so does one that has connected since this process last saw its upstream server as a standby.
  */
 
-import type { Node } from '../node/node.js'
-import { splitTimeline } from '../position/timeline.js'
-import { type Claim, countsAsEvidence, followersOf, isFollowed, isLive } from './claim.js'
-import { isBehindConfigured, mayReceiveFrom } from './gtid-claims.js'
+import type { Node } from '../node/node.ts'
+import { splitTimeline } from '../position/timeline.ts'
+import { type Claim, countsAsEvidence, followersOf, isFollowed, isLive } from './claim.ts'
+import { isBehindConfigured, mayReceiveFrom } from './gtid-claims.ts'
 
 /** A standby that is still connected to a server which does not answer this process. */
 export interface StillFollowed {

@@ -5,10 +5,10 @@
  * restarts. So an old primary that comes back and takes writes is older than the primary in use.
  */
 
-import { hasAll } from '../gtid/replica-gtids.js'
-import { type GtidSnapshot, numberIn } from '../gtid/term.js'
-import type { Node } from '../node/node.js'
-import { type Claim, isFollowed, type KnownBefore, standbysOf } from './claim.js'
+import { hasAll } from '../gtid/replica-gtids.ts'
+import { type GtidSnapshot, numberIn } from '../gtid/term.ts'
+import type { Node } from '../node/node.ts'
+import { type Claim, isFollowed, type KnownBefore, standbysOf } from './claim.ts'
 
 /**
  * Whether a server that takes writes was promoted since it was last seen. `known`: its earlier claim. `inUse`: that of the

@@ -13,8 +13,8 @@
  * that has a listed standby of its own.
  */
 
-import type { Node } from '../node/node.js'
-import type { Observation } from '../position/timeline.js'
+import type { Node } from '../node/node.ts'
+import type { Observation } from '../position/timeline.ts'
 
 export interface SystemEvidence {
   /** The last answer of each node that has given one. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, promote, T2 } from '../../../test/core/fixtures.js'
-import type { Observation } from '../position/timeline.js'
+import { answer, clusterAt, promote, T2 } from '../../../test/core/fixtures.ts'
+import type { Observation } from '../position/timeline.ts'
 
 /** `r1` was promoted to timeline 2, and `r3` follows it. `decided`: the decision that `r1` has stored. */
 function afterFailover(decided: number) {

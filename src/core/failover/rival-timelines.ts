@@ -13,8 +13,8 @@
  * seen goes on serving: it could change sides only by a rebuild. Other standbys serve once the rival takes no writes.
  */
 
-import type { Node, NodeProblem } from '../node/node.js'
-import { type Claim, FIRST_TIMELINE_ID } from './claim.js'
+import type { Node, NodeProblem } from '../node/node.ts'
+import { type Claim, FIRST_TIMELINE_ID } from './claim.ts'
 
 export class RivalTimelines {
   /** The server that was chosen last, even if it is no longer the primary. The cluster's positions name its timeline. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, listen } from '../../../test/core/fixtures.js'
-import type { Cluster } from '../cluster/cluster.js'
-import type { Observation } from '../position/timeline.js'
+import { answer, clusterAt, listen } from '../../../test/core/fixtures.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Observation } from '../position/timeline.ts'
 
 /** Records an answer, and returns whether the rules have run. Each run makes a new choice. */
 function elects(cluster: Cluster, id: string, seen: Observation): boolean {

@@ -16,10 +16,10 @@
  * rest always run the rules. So they have run on the present facts, and would give the same result again. A standby
  * that was removed or has gone out of use since then only takes a possible witness away, and there was none.
  */
-import type { Node } from '../node/node.js'
-import { lineageOf, type Observation } from '../position/timeline.js'
-import type { Claim } from './claim.js'
-import type { Succession } from './succession.js'
+import type { Node } from '../node/node.ts'
+import { lineageOf, type Observation } from '../position/timeline.ts'
+import type { Claim } from './claim.ts'
+import type { Succession } from './succession.ts'
 
 /** The primary's claim, if nothing competes with it and all nodes are in use, so that none is silent, foreign or a duplicate. */
 export function standingClaim({ choice, claims, nodes }: Succession): Claim | undefined {

@@ -8,11 +8,11 @@
  * stored, the other evidence still counts.
  */
 
-import type { GtidSnapshot } from '../gtid/term.js'
-import type { Node } from '../node/node.js'
-import type { Observation } from '../position/timeline.js'
-import type { Choice } from './choice.js'
-import { choosePrimary } from './choose-primary.js'
+import type { GtidSnapshot } from '../gtid/term.ts'
+import type { Node } from '../node/node.ts'
+import type { Observation } from '../position/timeline.ts'
+import type { Choice } from './choice.ts'
+import { choosePrimary } from './choose-primary.ts'
 import {
   type Claim,
   FIRST_TIMELINE_ID,
@@ -22,11 +22,11 @@ import {
   nextOperatorDecision,
   operatorRankOf,
   standbysOf,
-} from './claim.js'
-import { Claims } from './claims.js'
-import { type Evidence, isCandidate, isNewer, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.js'
-import { hasOnlyCascade } from './followers.js'
-import { isPromoted } from './gtid-claims.js'
+} from './claim.ts'
+import { Claims } from './claims.ts'
+import { type Evidence, isCandidate, isNewer, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.ts'
+import { hasOnlyCascade } from './followers.ts'
+import { isPromoted } from './gtid-claims.ts'
 
 /** A server that was promoted while the primary went on. */
 export interface Stray {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { answer, fallSilent, SeparateServers, SYSTEM, T1 } from '../../../test/core/fixtures.js'
-import type { NodeView } from '../node/node-view.js'
+import { answer, fallSilent, SeparateServers, SYSTEM, T1 } from '../../../test/core/fixtures.ts'
+import type { NodeView } from '../node/node-view.ts'
 
 function withConfiguredPrimary() {
   const cluster = new SeparateServers([{ id: 'p', definesCluster: true }, { id: 'r' }])

@@ -23,11 +23,11 @@
  * - A silent node returns with the former system. Tidemark switches back, and stays there even if that node fails again.
  */
 
-import type { Node, NodeProblem } from '../node/node.js'
-import type { Observation } from '../position/timeline.js'
-import { SILENT_AFTER } from './choose-primary.js'
-import { FIRST_TIMELINE_ID } from './claim.js'
-import { likelySystem } from './likely-system.js'
+import type { Node, NodeProblem } from '../node/node.ts'
+import type { Observation } from '../position/timeline.ts'
+import { SILENT_AFTER } from './choose-primary.ts'
+import { FIRST_TIMELINE_ID } from './claim.ts'
+import { likelySystem } from './likely-system.ts'
 
 /** What {@link SystemCheck} needs to know of its cluster. */
 export interface Members {

@@ -1,9 +1,9 @@
 /** Tells an operator why a server that takes writes gets none. */
 
-import type { Node } from '../node/node.js'
-import type { Choice, NoPrimaryReason } from './choice.js'
-import { type Claim, isLive } from './claim.js'
-import type { Evidence } from './evidence.js'
+import type { Node } from '../node/node.ts'
+import type { Choice, NoPrimaryReason } from './choice.ts'
+import { type Claim, isLive } from './claim.ts'
+import type { Evidence } from './evidence.ts'
 
 const FOLLOWED = {
   none: 'no standby follows either',

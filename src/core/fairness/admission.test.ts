@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { recordedLog } from '../../../test/core/recorded-log.js'
-import { DATABASE_DEFAULTS } from '../database/database-config.js'
-import { systemClock } from '../support/clock.js'
-import { Admission, ALONE_AFTER_MS, BURST, type Entrant, MAX_WAIT_MS } from './admission.js'
-import { FLOOD, LATELY_MS } from './flood-brake.js'
+import { recordedLog } from '../../../test/core/recorded-log.ts'
+import { DATABASE_DEFAULTS } from '../database/database-config.ts'
+import { systemClock } from '../support/clock.ts'
+import { Admission, ALONE_AFTER_MS, BURST, type Entrant, MAX_WAIT_MS } from './admission.ts'
+import { FLOOD, LATELY_MS } from './flood-brake.ts'
 
 /** An admission whose turns the test ends. Ann has just been there. */
 function setUp(floodPerSecond = 200) {

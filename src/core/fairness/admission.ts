@@ -12,10 +12,10 @@
  * A session never waits for another session's answer, so there is no deadlock. One request with a hundred statements
  * is one session, and does not wait. Nor does a caller that has the process to itself.
  */
-import type { Clock, Timer } from '../support/clock.js'
-import { untilAborted } from '../support/until-aborted.js'
-import { type Caller, FairQueue, type Leave } from './fair-queue.js'
-import { type BrakeOptions, FloodBrake } from './flood-brake.js'
+import type { Clock, Timer } from '../support/clock.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import { type Caller, FairQueue, type Leave } from './fair-queue.ts'
+import { type BrakeOptions, FloodBrake } from './flood-brake.ts'
 
 /** A browser opens six connections to one host. */
 export const BURST = 8

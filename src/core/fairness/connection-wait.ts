@@ -1,5 +1,5 @@
-import type { Caller } from './fair-queue.js'
-import type { Share } from './pool-shares.js'
+import type { Caller } from './fair-queue.ts'
+import type { Share } from './pool-shares.ts'
 
 /** One request's wait for a connection. The released `EngineNode.acquired` takes the same facts as parameters. */
 export interface ConnectionWait {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { FairQueue, hasFairShare, type Leave } from './fair-queue.js'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { FairQueue, hasFairShare, type Leave } from './fair-queue.ts'
 
 const LIMIT = 8
 

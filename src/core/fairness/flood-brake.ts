@@ -10,9 +10,9 @@
  * A busy service, or a crowd behind a proxy, has such a backlog, too. Only the operator knows which rate is wanted. So
  * there is no default.
  */
-import type { OperatorLog } from '../events/operator-log.js'
-import { RecentMap } from '../support/recent-map.js'
-import type { Caller, FairQueue, Leave } from './fair-queue.js'
+import type { OperatorLog } from '../events/operator-log.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import type { Caller, FairQueue, Leave } from './fair-queue.ts'
 
 export const FLOOD = 32
 export const LATELY_MS = 200

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { PoolTurns } from './pool-turns.js'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { PoolTurns } from './pool-turns.ts'
 
 /** A pool without a free connection, whose requests the test answers. */
 function fullPool() {

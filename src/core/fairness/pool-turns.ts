@@ -10,11 +10,11 @@
  * A request that stops waiting leaves both queues at once, so a long queue costs only time.
  */
 
-import type { Clock, Timer } from '../support/clock.js'
-import { queueMicrotask } from '../support/timers.js'
-import type { ConnectionWait } from './connection-wait.js'
-import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
-import type { Share } from './pool-shares.js'
+import type { Clock, Timer } from '../support/clock.ts'
+import { queueMicrotask } from '../support/timers.ts'
+import type { ConnectionWait } from './connection-wait.ts'
+import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.ts'
+import type { Share } from './pool-shares.ts'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void

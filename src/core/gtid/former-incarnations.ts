@@ -12,11 +12,11 @@
  *
  * **Known limit:** a process cannot notice GTIDs that were used again before its first snapshot of the new primary.
  */
-import { incarnationPart } from '../position/executed.js'
-import type { Verdict } from '../position/failover-verdict.js'
-import type { Vector } from '../position/timeline.js'
-import { RecentMap } from '../support/recent-map.js'
-import { numberIn, type Term } from './term.js'
+import { incarnationPart } from '../position/executed.ts'
+import type { Verdict } from '../position/failover-verdict.ts'
+import type { Vector } from '../position/timeline.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { numberIn, type Term } from './term.ts'
 
 /** A forgotten incarnation costs one more poll of the servers. */
 const MAX_INCARNATIONS = 256

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { Cluster } from '../cluster/cluster.js'
-import { timelineIn } from '../position/executed.js'
-import type { Observation } from '../position/timeline.js'
+import { Cluster } from '../cluster/cluster.ts'
+import { timelineIn } from '../position/executed.ts'
+import type { Observation } from '../position/timeline.ts'
 
 type Numbers = Record<string, number>
 const vector = (numbers: Numbers) => new Map(Object.entries(numbers).map(([uuid, number]) => [uuid, BigInt(number)]))

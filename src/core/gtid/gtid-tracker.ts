@@ -31,17 +31,17 @@
  * - A process cannot notice GTIDs that were used again before its first snapshot of the new primary.
  */
 
-import type { Node } from '../node/node.js'
-import { incarnationPart, timelineIn, writesOf } from '../position/executed.js'
-import type { Verdict } from '../position/failover-verdict.js'
-import { Position, type PositionEntry } from '../position/position.js'
-import type { PrimaryLog } from '../position/primary-log.js'
-import type { Executed } from '../position/timeline.js'
-import { RecentMap } from '../support/recent-map.js'
-import { FormerIncarnations } from './former-incarnations.js'
-import { HiddenGaps } from './hidden-gaps.js'
-import { hasAll, ReplicaGtids } from './replica-gtids.js'
-import { type GtidSnapshot, hasLostGtids, numberIn, Term } from './term.js'
+import type { Node } from '../node/node.ts'
+import { incarnationPart, timelineIn, writesOf } from '../position/executed.ts'
+import type { Verdict } from '../position/failover-verdict.ts'
+import { Position, type PositionEntry } from '../position/position.ts'
+import type { PrimaryLog } from '../position/primary-log.ts'
+import type { Executed } from '../position/timeline.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { FormerIncarnations } from './former-incarnations.ts'
+import { HiddenGaps } from './hidden-gaps.ts'
+import { hasAll, ReplicaGtids } from './replica-gtids.ts'
+import { type GtidSnapshot, hasLostGtids, numberIn, Term } from './term.ts'
 
 const MAX_INCARNATIONS = 256
 

@@ -14,10 +14,10 @@
  * source's commits count as possibly lost from the gap on.
  */
 
-import type { Node } from '../node/node.js'
-import type { Vector } from '../position/timeline.js'
-import { RecentMap } from '../support/recent-map.js'
-import { type GtidSnapshot, numberIn } from './term.js'
+import type { Node } from '../node/node.ts'
+import type { Vector } from '../position/timeline.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { type GtidSnapshot, numberIn } from './term.ts'
 
 const MAX_INCARNATIONS = 256
 const NO_GAPS: Vector = new Map()

@@ -17,8 +17,8 @@
  * 4. If the primary has lost GTIDs of its own, a replica with those GTIDs may have the old commits or the new ones. The
  *    replica is trusted only if it was seen without the old ones.
  */
-import type { Executed, Vector } from '../position/timeline.js'
-import { type GtidSnapshot, hasLostGtids, numberIn, type Term } from './term.js'
+import type { Executed, Vector } from '../position/timeline.ts'
+import { type GtidSnapshot, hasLostGtids, numberIn, type Term } from './term.ts'
 
 /** GTIDs of one source UUID that the replica has, and the primary lacked. */
 interface Extra {

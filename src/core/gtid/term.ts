@@ -4,10 +4,10 @@
  *
  * During a term, only the primary's *own* source UUIDs get new GTIDs. The primary has *inherited* the other source UUIDs.
  */
-import { incarnationPart, originPart, timelineIn } from '../position/executed.js'
-import { Position } from '../position/position.js'
-import { PrimaryLog } from '../position/primary-log.js'
-import type { Executed, Observation, Vector } from '../position/timeline.js'
+import { incarnationPart, originPart, timelineIn } from '../position/executed.ts'
+import { Position } from '../position/position.ts'
+import { PrimaryLog } from '../position/primary-log.ts'
+import type { Executed, Observation, Vector } from '../position/timeline.ts'
 
 /** A server's answer to the position query, with its GTID set. */
 export type GtidSnapshot = Observation & { readonly executed: Executed }

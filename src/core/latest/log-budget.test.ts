@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { LogBudget } from './log-budget.js'
+import { LogBudget } from './log-budget.ts'
 
 /** Reads a part of the log every 100 ms, for 1 ms each, until `endsAt`. Returns the length of each rest. */
 function restsOf(budget: LogBudget, savedMs: (now: number) => number, endsAt: number): number[] {

@@ -9,14 +9,14 @@
  * more than it costs (`log-budget.ts`). With `latestByTable: true` it is always followed, within the budget for records.
  */
 
-import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.js'
-import type { ExecutionContext } from '../execution/execution-context.js'
-import { LogUnavailable } from '../execution/log-part.js'
-import type { Node } from '../node/node.js'
-import type { Observation } from '../position/timeline.js'
-import type { FencePosition } from '../routing/fence.js'
-import { LogBudget } from './log-budget.js'
-import { TableMarks } from './table-marks.js'
+import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
+import { LogUnavailable } from '../execution/log-part.ts'
+import type { Node } from '../node/node.ts'
+import type { Observation } from '../position/timeline.ts'
+import type { FencePosition } from '../routing/fence.ts'
+import { LogBudget } from './log-budget.ts'
+import { TableMarks } from './table-marks.ts'
 
 /** The primary's position after an answer. It includes every commit that was acknowledged before the query. */
 export interface Latest extends FencePosition {

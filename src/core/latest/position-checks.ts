@@ -1,14 +1,14 @@
 /** Answers questions about positions that arise outside a routed statement. Each one first waits for the request gate. */
 
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { Fences } from '../execution/fences.js'
-import type { PrimaryAccess } from '../execution/primary-access.js'
-import type { RequestGate } from '../execution/request-gate.js'
-import type { Position } from '../position/position.js'
-import type { Fence } from '../routing/fence.js'
-import type { Session } from '../session/session.js'
-import type { HeldCommits } from './held-commits.js'
-import type { KeptRead, LatestFences } from './latest-fences.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { Fences } from '../execution/fences.ts'
+import type { PrimaryAccess } from '../execution/primary-access.ts'
+import type { RequestGate } from '../execution/request-gate.ts'
+import type { Position } from '../position/position.ts'
+import type { Fence } from '../routing/fence.ts'
+import type { Session } from '../session/session.ts'
+import type { HeldCommits } from './held-commits.ts'
+import type { KeptRead, LatestFences } from './latest-fences.ts'
 
 interface PositionParts<L extends Lease, N extends EngineNode<L>> {
   readonly gate: RequestGate<L, N>

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { TableFences } from './table-fences.js'
-import { TableMarks } from './table-marks.js'
+import { TableFences } from './table-fences.ts'
+import { TableMarks } from './table-marks.ts'
 
 const LATEST = { lineage: 'one', incarnation: 'one', offset: 500n }
 const marks = new TableMarks(100n)

@@ -5,15 +5,15 @@
  * `log-budget.ts` decide when the log is read.
  */
 
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext } from '../execution/execution-context.js'
-import type { Node } from '../node/node.js'
-import type { Fence } from '../routing/fence.js'
-import { isReadable } from '../routing/pick-replica.js'
-import type { ReadCost } from '../routing/read-cost.js'
-import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
-import type { Latest } from './log-follower.js'
-import type { PositionQueries } from './position-queries.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
+import type { Node } from '../node/node.ts'
+import type { Fence } from '../routing/fence.ts'
+import { isReadable } from '../routing/pick-replica.ts'
+import type { ReadCost } from '../routing/read-cost.ts'
+import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
+import type { Latest } from './log-follower.ts'
+import type { PositionQueries } from './position-queries.ts'
 
 /** See `RouteOptions`. */
 export interface TableRead {

@@ -11,8 +11,8 @@
  * (`engines/postgres/connections/internal/table-log.ts`).
  */
 
-import type { LogPart } from '../execution/log-part.js'
-import { UnreadCommits } from './unread-commits.js'
+import type { LogPart } from '../execution/log-part.ts'
+import { UnreadCommits } from './unread-commits.ts'
 
 /** The greatest number of tables and open transactions that are followed. With more, the marks begin anew. */
 const MAX_ENTRIES = 100_000

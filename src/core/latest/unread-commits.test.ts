@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { LogRecord } from '../execution/log-part.js'
-import { UnreadCommits } from './unread-commits.js'
+import type { LogRecord } from '../execution/log-part.ts'
+import { UnreadCommits } from './unread-commits.ts'
 
 const commit = (transaction: string, end: bigint, ...subtransactions: string[]): LogRecord => ({
   kind: 'commit',

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.js'
-import type { Observation } from '../position/timeline.js'
+import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.ts'
+import type { Observation } from '../position/timeline.ts'
 
 test.each<[string, Partial<Observation>, Partial<Observation>, number]>([
   ['reports its age', {}, { replayAgeMs: 90_000 }, 90_000],

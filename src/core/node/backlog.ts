@@ -8,9 +8,9 @@
  * Time in which nobody watched is no evidence: the primary may have been quiet until a moment ago.
  */
 
-import type { PrimaryLog } from '../position/primary-log.js'
-import type { Observation } from '../position/timeline.js'
-import { LAG_DEFAULTS } from './lag-limits.js'
+import type { PrimaryLog } from '../position/primary-log.ts'
+import type { Observation } from '../position/timeline.ts'
+import { LAG_DEFAULTS } from './lag-limits.ts'
 
 /** The lag assumed for a replica that has stopped at an unknown time. */
 const UNKNOWN_AGE_MS = LAG_DEFAULTS.stuckMs + 2_000

@@ -1,6 +1,6 @@
 /** Compares a replica's clock with the primary's. `read/clock-check.ts` says what that means for a read. */
-import type { Node } from './node.js'
-import type { ServerClock } from './server-clock.js'
+import type { Node } from './node.ts'
+import type { ServerClock } from './server-clock.ts'
 
 /** A read waits this long for a slow clock. Milliseconds. */
 export const MAX_CLOCK_BEHIND_MS = 10

@@ -1,8 +1,8 @@
 /** The servers that have answered at one address: their roles, clocks and backlogs. A balanced address has several. */
-import type { Observation, Role } from '../position/timeline.js'
-import { RecentMap } from '../support/recent-map.js'
-import { Backlog, type Progress } from './backlog.js'
-import { ServerClock } from './server-clock.js'
+import type { Observation, Role } from '../position/timeline.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { Backlog, type Progress } from './backlog.ts'
+import { ServerClock } from './server-clock.ts'
 
 const MAX_SERVERS = 64
 /** A server that has not answered for this long may have left the address. */

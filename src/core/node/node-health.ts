@@ -1,7 +1,7 @@
 /** Whether a node answers, and how quickly. `Cluster` reports each answer and each failure, unless a method names another caller. */
 
-import type { Observation } from '../position/timeline.js'
-import { movingAverage } from './moving-average.js'
+import type { Observation } from '../position/timeline.ts'
+import { movingAverage } from './moving-average.ts'
 
 export class NodeHealth {
   /** Whether the node responded to the last position query. */

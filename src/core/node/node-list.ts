@@ -1,7 +1,7 @@
 /** Keeps the list of a cluster's nodes, and the reason why a node is not used. Tells listeners when a node changes. */
 
-import { publish } from '../events/events.js'
-import { Node, type NodeConfig, type NodeProblem } from './node.js'
+import { publish } from '../events/events.ts'
+import { Node, type NodeConfig, type NodeProblem } from './node.ts'
 
 export type Unsubscribe = () => void
 

@@ -12,7 +12,7 @@
  * 3. The standby restarts, perhaps from an older backup. {@link NodePosition.noteLsn} forgets LSN 500.
  */
 
-import type { Executed, Observation } from '../position/timeline.js'
+import type { Executed, Observation } from '../position/timeline.ts'
 
 export class NodePosition {
   /**

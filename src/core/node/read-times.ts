@@ -6,7 +6,7 @@
  * of those runs. Only after several gains does the statement move. One quick run on the replica discards the evidence, since
  * the time may depend on the parameters.
  */
-import { RecentMap } from '../support/recent-map.js'
+import { RecentMap } from '../support/recent-map.ts'
 
 const SLOW_MS = 200
 const QUICK_MS = 100

@@ -1,7 +1,7 @@
 /** Measures how far a replica is behind its primary, and estimates when it will have caught up. Only `Cluster` feeds it. */
 
-import type { PrimaryLog } from '../position/primary-log.js'
-import { movingAverage } from './moving-average.js'
+import type { PrimaryLog } from '../position/primary-log.ts'
+import { movingAverage } from './moving-average.ts'
 
 /** A replica's position, and when the replica was asked for it. */
 interface Answer {

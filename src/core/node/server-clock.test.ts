@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ServerClock } from './server-clock.js'
+import { ServerClock } from './server-clock.ts'
 
 const EPOCH = 1_800_000_000_000
 

@@ -4,7 +4,7 @@
  * The server reads its clock after a query was sent and before the answer has arrived, so each answer gives a lower and an upper
  * bound. A slow answer gives wide bounds, never wrong ones. The narrowest are kept, and widen with their age.
  */
-import type { Observation } from '../position/timeline.js'
+import type { Observation } from '../position/timeline.ts'
 
 /** How much two clocks may drift apart per millisecond. NTP slews a clock by at most this much. */
 const MAX_DRIFT = 0.0005

@@ -10,10 +10,10 @@
  * primary*. The same GTID in a later incarnation is another position, and `gtid/term.ts` decides whether it is the same write.
  */
 import { createHash } from 'node:crypto'
-import { RecentMap } from '../support/recent-map.js'
-import { lineageOf, type Observation, ORIGIN_CHARACTERS } from './timeline.js'
+import { RecentMap } from '../support/recent-map.ts'
+import { lineageOf, type Observation, ORIGIN_CHARACTERS } from './timeline.ts'
 
-export { type Executed, incarnationPart, type Vector } from './timeline.js'
+export { type Executed, incarnationPart, type Vector } from './timeline.ts'
 
 const INCARNATION_CHARACTERS = 6
 const hashes = new RecentMap<string, string>(4_096)

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { answer, clusterAt, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
-import { type Ancestor, Ancestry } from './failover-verdict.js'
-import { lineageOf } from './timeline.js'
+import { answer, clusterAt, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.ts'
+import { type Ancestor, Ancestry } from './failover-verdict.ts'
+import { lineageOf } from './timeline.ts'
 
 const T3 = lineageOf(SYSTEM, 3)
 const exactly = (timeline: string, includedUpTo: bigint): Ancestor => ({ timeline, includedUpTo, exact: true })

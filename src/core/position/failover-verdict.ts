@@ -6,7 +6,7 @@
  * the offset at which it branched off from each older one (PostgreSQL: the timeline history file). Writes up to that
  * offset were kept.
  */
-import { cutOffFrom, isLater, splitTimeline } from './timeline.js'
+import { cutOffFrom, isLater, splitTimeline } from './timeline.ts'
 
 /** Whether the cluster's current timeline contains the write at a position. */
 export type Verdict =

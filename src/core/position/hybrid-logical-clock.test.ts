@@ -1,10 +1,10 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import type { Clock } from '../support/clock.js'
-import { ConfigurationError } from '../support/errors.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { ClockDriftError, CounterOverflowError, HybridLogicalClock, packStamp, unpackStamp } from './hybrid-logical-clock.js'
-import { MAX_OFFSET, Position } from './position.js'
+import type { Clock } from '../support/clock.ts'
+import { ConfigurationError } from '../support/errors.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { ClockDriftError, CounterOverflowError, HybridLogicalClock, packStamp, unpackStamp } from './hybrid-logical-clock.ts'
+import { MAX_OFFSET, Position } from './position.ts'
 
 const START = 1_700_000_000_000
 const MAX_DRIFT = 500

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { type Ordering, Position } from './position.js'
+import { type Ordering, Position } from './position.ts'
 
 const MAX = 2n ** 64n - 1n
 /** Only a few timelines and offsets, so that every ordering occurs often. */

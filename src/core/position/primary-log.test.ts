@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { PrimaryLog } from './primary-log.js'
+import { PrimaryLog } from './primary-log.ts'
 
 /** A primary whose log grows at random times, and queries to it whose answers arrive out of order. */
 const run = fc.record({

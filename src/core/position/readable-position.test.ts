@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { timelineIn } from './executed.js'
-import { MAX_OFFSET, Position } from './position.js'
-import { readablePosition } from './readable-position.js'
-import { lineageOf } from './timeline.js'
+import { timelineIn } from './executed.ts'
+import { MAX_OFFSET, Position } from './position.ts'
+import { readablePosition } from './readable-position.ts'
+import { lineageOf } from './timeline.ts'
 
 const timeline = (id: number, system = '7725432731323357623') => lineageOf(system, id)
 const gtids = timelineIn('3e11fa47-71ca-11e1-9e33-c80aa9429562', 'first start')

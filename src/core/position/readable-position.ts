@@ -1,7 +1,7 @@
 /** Formats positions for people. Events, JSON and the fields of errors keep the exact form of `Position.toString()`. */
 
-import { MAX_OFFSET } from './position.js'
-import { incarnationPart, splitTimeline } from './timeline.js'
+import { MAX_OFFSET } from './position.ts'
+import { incarnationPart, splitTimeline } from './timeline.ts'
 
 /** Formats an LSN as PostgreSQL does, such as `16/B374D848`. */
 export function formatLsn(lsn: bigint): string {

@@ -9,14 +9,14 @@
  * to the primary is closed. So is one to a server that is far behind, if the address is known to have a better one. While
  * it has none, only the monitor looks for one (`cluster/renewal.ts`).
  */
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
-import { isUnfit } from '../node/known-servers.js'
-import type { Node } from '../node/node.js'
-import { type Rung, rulesOf } from '../routing/ladder.js'
-import { Reroute } from '../routing/reroute.js'
-import type { Walk } from '../routing/walk.js'
-import { settleWithin } from '../support/settle-within.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
+import { isUnfit } from '../node/known-servers.ts'
+import type { Node } from '../node/node.ts'
+import { type Rung, rulesOf } from '../routing/ladder.ts'
+import { Reroute } from '../routing/reroute.ts'
+import type { Walk } from '../routing/walk.ts'
+import { settleWithin } from '../support/settle-within.ts'
 
 const POLL_EVERY_MS = 2_000
 /** One read opens no more new connections than this. */

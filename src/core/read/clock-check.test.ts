@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest'
-import { answer, newCluster } from '../../../test/core/fixtures.js'
-import { OperatorLog } from '../events/operator-log.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { ClockCheck } from './clock-check.js'
+import { answer, newCluster } from '../../../test/core/fixtures.ts'
+import { OperatorLog } from '../events/operator-log.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { ClockCheck } from './clock-check.ts'
 
 /** The primary answers at once. The replica's first answer has taken `roundTripMs`, and its later ones take no time. */
 async function checkOf(skewMs, { isLatest = true, roundTripMs = 0 } = {}) {

@@ -16,10 +16,10 @@
  *
  * **Known limit.** A clock that is set back is noticed by the next poll.
  */
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext } from '../execution/execution-context.js'
-import { clockOf, clockSkewOf, isTooSkewed, MAX_CLOCK_BEHIND_MS } from '../node/clock-skew.js'
-import type { Node } from '../node/node.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
+import { clockOf, clockSkewOf, isTooSkewed, MAX_CLOCK_BEHIND_MS } from '../node/clock-skew.ts'
+import type { Node } from '../node/node.ts'
 
 type Context = Pick<ExecutionContext<Lease, EngineNode<Lease>>, 'cluster' | 'clock' | 'monitor' | 'log'>
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt } from '../../../test/core/fixtures.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import { NO_FENCE } from '../routing/fence.js'
-import { Reroute } from '../routing/reroute.js'
-import { systemClock } from '../support/clock.js'
-import { gatherFreshest } from './gather.js'
+import { answer, clusterAt } from '../../../test/core/fixtures.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import { NO_FENCE } from '../routing/fence.ts'
+import { Reroute } from '../routing/reroute.ts'
+import { systemClock } from '../support/clock.ts'
+import { gatherFreshest } from './gather.ts'
 
 const A_LONG_TIME_MS = 600_000
 

@@ -4,19 +4,19 @@
  * reaches the server that gave the answer. `quorum-position.ts` decides which answers count.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import { publish } from '../events/events.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { NodeLease } from '../execution/execution-context.js'
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import type { Observation } from '../position/timeline.js'
-import { admits, entriesOf, type Fence, opens } from '../routing/fence.js'
-import type { Gather } from '../routing/ladder.js'
-import { NoQuorum } from '../routing/reroute.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { type QuorumConnections, StillQueued } from './quorum-connections.js'
-import { proveTimeline, reportedPosition, UnprovenPosition } from './quorum-position.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { publish } from '../events/events.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { NodeLease } from '../execution/execution-context.ts'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import type { Observation } from '../position/timeline.ts'
+import { admits, entriesOf, type Fence, opens } from '../routing/fence.ts'
+import type { Gather } from '../routing/ladder.ts'
+import { NoQuorum } from '../routing/reroute.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { type QuorumConnections, StillQueued } from './quorum-connections.ts'
+import { proveTimeline, reportedPosition, UnprovenPosition } from './quorum-position.ts'
 
 export interface GatherContext<L extends Lease> {
   readonly cluster: Cluster

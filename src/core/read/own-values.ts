@@ -1,17 +1,17 @@
 /** Serves reads from the session cache (a user's own recent values), and decides when values enter and leave it. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import { type Events, publish } from '../events/events.js'
-import type { Served } from '../events/outcome.js'
-import type { Position } from '../position/position.js'
-import type { CacheEntry } from '../routing/ladder.js'
-import type { KeptValue, KeptWrite, SessionCaches } from '../routing/session-cache.js'
-import type { Session } from '../session/session.js'
-import type { Clock } from '../support/clock.js'
-import { deepCopy } from '../support/deep-copy.js'
-import { untilAborted } from '../support/until-aborted.js'
-import { allWrites, neededBy } from '../token/history.js'
-import type { ScopeId } from '../token/scope.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { type Events, publish } from '../events/events.ts'
+import type { Served } from '../events/outcome.ts'
+import type { Position } from '../position/position.ts'
+import type { CacheEntry } from '../routing/ladder.ts'
+import type { KeptValue, KeptWrite, SessionCaches } from '../routing/session-cache.ts'
+import type { Session } from '../session/session.ts'
+import type { Clock } from '../support/clock.ts'
+import { deepCopy } from '../support/deep-copy.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import { allWrites, neededBy } from '../token/history.ts'
+import type { ScopeId } from '../token/scope.ts'
 
 export interface OwnValuesContext {
   readonly caches: SessionCaches

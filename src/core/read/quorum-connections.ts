@@ -8,13 +8,13 @@
  * A read that the primary can take over leaves at the timeout, as any read leaves an overloaded replica.
  */
 
-import { acquireFrom } from '../execution/acquire-from.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { SeparatePool, Share } from '../fairness/pool-shares.js'
-import type { Node } from '../node/node.js'
-import { isFull } from '../routing/moves.js'
-import { isForReplicasOnly, type ReadPlacement } from '../routing/replicas-only.js'
-import type { ReadingParts } from './read-request.js'
+import { acquireFrom } from '../execution/acquire-from.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { SeparatePool, Share } from '../fairness/pool-shares.ts'
+import type { Node } from '../node/node.ts'
+import { isFull } from '../routing/moves.ts'
+import { isForReplicasOnly, type ReadPlacement } from '../routing/replicas-only.ts'
+import type { ReadingParts } from './read-request.ts'
 
 /**
  * The pool's default time limit has ended a wait in a queue that advances (`routing/overload.ts`). The whole quorum starts again.

@@ -23,11 +23,11 @@
  * **GTIDs** name their source, so a promotion shows in the answer. Its commits must take part in the comparison, or C would win
  * here too.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import { type Observation, splitTimeline } from '../position/timeline.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import { type Observation, splitTimeline } from '../position/timeline.ts'
 
 /** A server has answered, but does not count. The message completes "no quorum, because". */
 export class UnprovenPosition extends Error {}

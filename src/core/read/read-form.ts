@@ -1,10 +1,10 @@
 /** Decides whether a read also asks the server for its position, and records the answers in the session. */
-import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import { hadApplied, type Observation } from '../position/timeline.js'
-import { entriesOf, type Fence } from '../routing/fence.js'
-import type { Session } from '../session/session.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import { hadApplied, type Observation } from '../position/timeline.ts'
+import { entriesOf, type Fence } from '../routing/fence.ts'
+import type { Session } from '../session/session.ts'
 
 /**
  * How a read is sent: alone, or with position queries on the same connection.

@@ -1,16 +1,16 @@
 /** What a caller can say about one read. */
 
-import type { Outcome } from '../events/outcome.js'
-import type { Share } from '../fairness/pool-shares.js'
-import type { Node } from '../node/node.js'
-import type { StatementKey } from '../node/read-times.js'
-import type { Ladder } from '../routing/ladder.js'
-import type { ReadCost } from '../routing/read-cost.js'
-import type { Requester } from '../routing/walk.js'
-import type { Bookmark, Source } from '../session/bookmark.js'
-import type { Session } from '../session/session.js'
-import type { ScopeId } from '../token/scope.js'
-import type { OwnValue } from './own-values.js'
+import type { Outcome } from '../events/outcome.ts'
+import type { Share } from '../fairness/pool-shares.ts'
+import type { Node } from '../node/node.ts'
+import type { StatementKey } from '../node/read-times.ts'
+import type { Ladder } from '../routing/ladder.ts'
+import type { ReadCost } from '../routing/read-cost.ts'
+import type { Requester } from '../routing/walk.ts'
+import type { Bookmark, Source } from '../session/bookmark.ts'
+import type { Session } from '../session/session.ts'
+import type { ScopeId } from '../token/scope.ts'
+import type { OwnValue } from './own-values.ts'
 
 export interface RouteOptions {
   /**

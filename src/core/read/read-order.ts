@@ -6,18 +6,18 @@
  * in when a wait is worthwhile, and only the request's yields when the primary is down. A transaction in the proxy can be
  * bound by both.
  */
-import type { CallerRead, Callers } from '../commit-wait/callers.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import type { Fence } from '../routing/fence.js'
-import type { CacheEntry } from '../routing/ladder.js'
-import { reasonWithoutReplicas } from '../routing/replicas-off.js'
-import { type FenceChange, type Restart, Walk } from '../routing/walk.js'
-import { type Source, sourceOf } from '../session/bookmark.js'
-import { untilAborted } from '../support/until-aborted.js'
-import type { Attempt } from './attempt.js'
-import { ladderFor, type ReadingParts, requestFor, type WantedRead } from './read-request.js'
-import { beginRequestRead, type RequestRead } from './request-order.js'
+import type { CallerRead, Callers } from '../commit-wait/callers.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import type { Fence } from '../routing/fence.ts'
+import type { CacheEntry } from '../routing/ladder.ts'
+import { reasonWithoutReplicas } from '../routing/replicas-off.ts'
+import { type FenceChange, type Restart, Walk } from '../routing/walk.ts'
+import { type Source, sourceOf } from '../session/bookmark.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import type { Attempt } from './attempt.ts'
+import { ladderFor, type ReadingParts, requestFor, type WantedRead } from './read-request.ts'
+import { beginRequestRead, type RequestRead } from './request-order.ts'
 
 export class ReadOrder<L extends Lease, N extends EngineNode<L>> {
   readonly #parts: ReadingParts<L, N>

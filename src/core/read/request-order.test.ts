@@ -1,17 +1,17 @@
 /** What the rule costs, and when it yields, in virtual time. `test/rules/request-order` has each path on real servers. */
 
 import { describe, expect, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
-import type { ReadOptions, SimulatedSession } from '../../../proof/simulated/simulated-session.js'
-import { sendRead } from '../../../proof/simulated/statements.js'
-import { simulatedWorld } from '../../../test/engines/simulated-world.js'
-import { notReady } from '../routing/degrade.js'
-import { fastest } from '../routing/fastest.js'
-import { defineRung, rulesOf } from '../routing/ladder.js'
-import { primary } from '../routing/primary.js'
-import { replica } from '../routing/replica.js'
-import { singleReplica } from '../routing/single-replica.js'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
+import type { ReadOptions, SimulatedSession } from '../../../proof/simulated/simulated-session.ts'
+import { sendRead } from '../../../proof/simulated/statements.ts'
+import { simulatedWorld } from '../../../test/engines/simulated-world.ts'
+import { notReady } from '../routing/degrade.ts'
+import { fastest } from '../routing/fastest.ts'
+import { defineRung, rulesOf } from '../routing/ladder.ts'
+import { primary } from '../routing/primary.ts'
+import { replica } from '../routing/replica.ts'
+import { singleReplica } from '../routing/single-replica.ts'
 
 const ALONE = [{ id: 'a' }, { id: 'b' }]
 const BALANCED = [{ id: 'a' }, { id: 'reader', balanced: true }]

@@ -23,22 +23,22 @@
  * - The servers behind a balanced address count as one. To tell them apart, each read would need a position query.
  * - Outside a request, only the read pool is bound (`commit-wait/read-pool-bookmarks.ts`).
  */
-import type { CallerRead, Callers } from '../commit-wait/callers.js'
-import type { CommitWaitContext } from '../commit-wait/context.js'
-import { LastingBookmark } from '../commit-wait/read-pool-bookmarks.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import { checkPrimary } from '../execution/node-errors.js'
-import { isReadPool, type Share } from '../fairness/pool-shares.js'
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js'
-import { isReadable } from '../routing/pick-replica.js'
-import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../routing/primary.js'
-import type { FenceChange, Raise, Walk } from '../routing/walk.js'
-import { Bookmark, type Ceiling, neededOn, type Seen, type Source } from '../session/bookmark.js'
-import type { Session } from '../session/session.js'
-import type { ScopeId } from '../token/scope.js'
-import { type Ladders, ladderFor, type WantedRead } from './read-request.js'
+import type { CallerRead, Callers } from '../commit-wait/callers.ts'
+import type { CommitWaitContext } from '../commit-wait/context.ts'
+import { LastingBookmark } from '../commit-wait/read-pool-bookmarks.ts'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import { checkPrimary } from '../execution/node-errors.ts'
+import { isReadPool, type Share } from '../fairness/pool-shares.ts'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.ts'
+import { isReadable } from '../routing/pick-replica.ts'
+import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../routing/primary.ts'
+import type { FenceChange, Raise, Walk } from '../routing/walk.ts'
+import { Bookmark, type Ceiling, neededOn, type Seen, type Source } from '../session/bookmark.ts'
+import type { Session } from '../session/session.ts'
+import type { ScopeId } from '../token/scope.ts'
+import { type Ladders, ladderFor, type WantedRead } from './read-request.ts'
 
 interface Parts {
   readonly context: CommitWaitContext & Ladders

@@ -4,14 +4,14 @@
  *
  * They only route. So they leave a read alone that has asked for no guarantee, or that the primary cannot take over.
  */
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { AnsweredRead } from '../latest/held-commits.js'
-import { isForReplicasOnly } from '../routing/replicas-only.js'
-import { Reroute } from '../routing/reroute.js'
-import type { Walk } from '../routing/walk.js'
-import type { Pass } from './attempt.js'
-import { ClockCheck } from './clock-check.js'
-import type { ReadingParts, WantedRead } from './read-request.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { AnsweredRead } from '../latest/held-commits.ts'
+import { isForReplicasOnly } from '../routing/replicas-only.ts'
+import { Reroute } from '../routing/reroute.ts'
+import type { Walk } from '../routing/walk.ts'
+import type { Pass } from './attempt.ts'
+import { ClockCheck } from './clock-check.ts'
+import type { ReadingParts, WantedRead } from './read-request.ts'
 
 export class SameAnswer<L extends Lease, N extends EngineNode<L>> {
   readonly #parts: ReadingParts<L, N>

@@ -11,13 +11,13 @@
  * **This fails no read.** A read leaves only if a replica will serve it. An author whose write no replica has keeps waiting.
  */
 
-import type { EngineNode, Lease } from '../execution/engine.js'
-import { isLongSilent } from '../execution/slow-address.js'
-import { opens } from '../routing/fence.js'
-import { isReadable } from '../routing/pick-replica.js'
-import { usesOnlyPrimary } from '../routing/primary.js'
-import type { Walk } from '../routing/walk.js'
-import type { ReadingParts, WantedRead } from './read-request.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import { isLongSilent } from '../execution/slow-address.ts'
+import { opens } from '../routing/fence.ts'
+import { isReadable } from '../routing/pick-replica.ts'
+import { usesOnlyPrimary } from '../routing/primary.ts'
+import type { Walk } from '../routing/walk.ts'
+import type { ReadingParts, WantedRead } from './read-request.ts'
 
 /** Whether the read now treats the primary as stopped. */
 export function leavesSilentPrimary<L extends Lease, N extends EngineNode<L>>(

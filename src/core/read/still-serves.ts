@@ -1,11 +1,11 @@
 /** Checks once more whether a node may serve a read, when the read has got a connection to it. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Lease } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import { type Fence, opens } from '../routing/fence.js'
-import type { Rung } from '../routing/ladder.js'
-import { usesOnlyPrimary } from '../routing/primary.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Lease } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import { type Fence, opens } from '../routing/fence.ts'
+import type { Rung } from '../routing/ladder.ts'
+import { usesOnlyPrimary } from '../routing/primary.ts'
 
 /** Whether the node may still serve the read, on this very connection. The node may have changed since the router chose it. */
 export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Rung, fence: Fence): boolean {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { Position } from '../position/position.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { Arrivals } from './arrivals.js'
+import { Position } from '../position/position.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { Arrivals } from './arrivals.ts'
 
 test('a query for arrivals that gets no answer does not stop requests', async () => {
   const clock = new VirtualClock()

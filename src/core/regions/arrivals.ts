@@ -1,8 +1,8 @@
 /** Remembers which writes of other regions have arrived in this region, and waits for those that have not. */
-import { Position } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
-import { settleWithin } from '../support/settle-within.js'
-import type { Arrived, RegionRows } from './region-rows.js'
+import { Position } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import type { Arrived, RegionRows } from './region-rows.ts'
 
 /** How often the primary is asked which writes have arrived, while a request waits for them. Milliseconds. */
 const QUERY_EVERY_MS = 10

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { OwnLog } from './own-log.js'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { OwnLog } from './own-log.ts'
 
 /** A region's log whose rows say where it was when they were written. */
 function ownLog() {

@@ -2,11 +2,11 @@
  * Writes this region's position into a replicated table. By these rows, other regions know which writes of this region
  * have reached them: see `region-rows.ts`.
  */
-import type { PositionEntry } from '../position/position.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { inBackground } from '../support/in-background.js'
-import { settleWithin } from '../support/settle-within.js'
-import type { RegionRows } from './region-rows.js'
+import type { PositionEntry } from '../position/position.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { inBackground } from '../support/in-background.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import type { RegionRows } from './region-rows.ts'
 
 /**
  * The shortest time between two rows of this process with the region's position. Such a row follows each write within

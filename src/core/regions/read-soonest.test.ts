@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { SECRET } from '../../../test/core/fixtures.js'
-import type { Outcome } from '../events/outcome.js'
-import { Position } from '../position/position.js'
-import { Session } from '../session/session.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { TokenCodec } from '../token/codec.js'
-import { EMPTY_HISTORY } from '../token/history.js'
-import { readSoonest } from './read-soonest.js'
+import { SECRET } from '../../../test/core/fixtures.ts'
+import type { Outcome } from '../events/outcome.ts'
+import { Position } from '../position/position.ts'
+import { Session } from '../session/session.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { TokenCodec } from '../token/codec.ts'
+import { EMPTY_HISTORY } from '../token/history.ts'
+import { readSoonest } from './read-soonest.ts'
 
 /** Another region answers a read at once, and this region 50 ms later. */
 async function readWith(

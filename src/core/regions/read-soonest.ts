@@ -12,15 +12,15 @@
  * **Why it says `eventual`.** A remote primary clears an uncertain token with its own position, and so reports the
  * guarantee. That proves nothing about unknown writes in this region or a third one.
  */
-import { publish } from '../events/events.js'
-import type { Outcome } from '../events/outcome.js'
-import type { ReadFacts } from '../session/request-needs.js'
-import type { Session } from '../session/session.js'
-import type { Clock } from '../support/clock.js'
-import { settleWithin } from '../support/settle-within.js'
-import { untilAborted } from '../support/until-aborted.js'
-import { type History, includesHistory } from '../token/history.js'
-import { knownHistory, type OtherRegion, type Regions } from './regions.js'
+import { publish } from '../events/events.ts'
+import type { Outcome } from '../events/outcome.ts'
+import type { ReadFacts } from '../session/request-needs.ts'
+import type { Session } from '../session/session.ts'
+import type { Clock } from '../support/clock.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import { untilAborted } from '../support/until-aborted.ts'
+import { type History, includesHistory } from '../token/history.ts'
+import { knownHistory, type OtherRegion, type Regions } from './regions.ts'
 
 /**
  * How long this region's answer is held back if it may lack the user's write. Another region may still give a better

@@ -11,9 +11,9 @@
  * **An unreachable region** gets a probe without a position, so its lag grows until a later probe arrives. The same ends a
  * probe that a failover has lost.
  */
-import { Position } from '../position/position.js'
-import type { Clock, Timer } from '../support/clock.js'
-import type { Arrivals } from './arrivals.js'
+import { Position } from '../position/position.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import type { Arrivals } from './arrivals.ts'
 
 /** The replication from another region to this one. */
 export interface RegionLag {

@@ -15,8 +15,8 @@
  * A further failover ends that doubt, although the writes are still missing. Only `synchronized_standby_slots` prevents
  * the skip itself.
  */
-import { Position, type PositionEntry } from '../position/position.js'
-import { allWrites, type History } from '../token/history.js'
+import { Position, type PositionEntry } from '../position/position.ts'
+import { allWrites, type History } from '../token/history.ts'
 
 /** The writes of other regions that have arrived in this region. */
 export interface Arrived {

@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
-import { clusterAt, SECRET, SYSTEM, T1 } from '../../../test/core/fixtures.js'
-import { recordedLog } from '../../../test/core/recorded-log.js'
-import { Position } from '../position/position.js'
-import { SOMEWHERE } from '../session/causal-history.js'
-import { Session } from '../session/session.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { TokenCodec } from '../token/codec.js'
-import { EMPTY_HISTORY } from '../token/history.js'
-import { Regions } from './regions.js'
+import { clusterAt, SECRET, SYSTEM, T1 } from '../../../test/core/fixtures.ts'
+import { recordedLog } from '../../../test/core/recorded-log.ts'
+import { Position } from '../position/position.ts'
+import { SOMEWHERE } from '../session/causal-history.ts'
+import { Session } from '../session/session.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { TokenCodec } from '../token/codec.ts'
+import { EMPTY_HISTORY } from '../token/history.ts'
+import { Regions } from './regions.ts'
 
 test('of two concurrent requests with monotonic reads, the slower one does not take the session back', async () => {
   const clock = new VirtualClock()

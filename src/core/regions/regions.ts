@@ -31,20 +31,20 @@
  * **A failover in the region that receives** may lose confirmed rows, and no position tells. Only the
  * servers' settings (docs/advanced/regions.md) can prevent that.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import { Position, type PositionEntry } from '../position/position.js'
-import { splitTimeline } from '../position/timeline.js'
-import { isAppliedOnAll, type WritePolicy } from '../routing/write-policy.js'
-import { type CausalHistory, type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
-import type { RegionWait } from '../session/served-reads.js'
-import type { Session, SessionOptions, Tokens } from '../session/session.js'
-import type { Clock } from '../support/clock.js'
-import { allWrites, EMPTY_HISTORY, type History, mapHistory, someTimeline } from '../token/history.js'
-import { Arrivals } from './arrivals.js'
-import { OwnLog } from './own-log.js'
-import { RegionLagMeter } from './region-lag.js'
-import type { RegionRows } from './region-rows.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import { Position, type PositionEntry } from '../position/position.ts'
+import { splitTimeline } from '../position/timeline.ts'
+import { isAppliedOnAll, type WritePolicy } from '../routing/write-policy.ts'
+import { type CausalHistory, type HeardFromRemote, SOMEWHERE } from '../session/causal-history.ts'
+import type { RegionWait } from '../session/served-reads.ts'
+import type { Session, SessionOptions, Tokens } from '../session/session.ts'
+import type { Clock } from '../support/clock.ts'
+import { allWrites, EMPTY_HISTORY, type History, mapHistory, someTimeline } from '../token/history.ts'
+import { Arrivals } from './arrivals.ts'
+import { OwnLog } from './own-log.ts'
+import { RegionLagMeter } from './region-lag.ts'
+import type { RegionRows } from './region-rows.ts'
 
 /** Another region, as this process sees it. */
 export interface OtherRegion {

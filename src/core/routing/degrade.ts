@@ -2,13 +2,13 @@
  * Two rungs for a read that no node can serve with the session's guarantee: `stale` serves older data, `notReady`
  * ends the read with an error that tells when to retry. Neither is in the default ladder.
  */
-import type { Node } from '../node/node.js'
-import { isObject } from '../support/describe-value.js'
-import { TidemarkError } from '../support/errors.js'
-import { number } from '../support/kinds.js'
-import { checkOptions } from '../support/options.js'
-import { defineRung, type Rung } from './ladder.js'
-import { isReadable } from './pick-replica.js'
+import type { Node } from '../node/node.ts'
+import { isObject } from '../support/describe-value.ts'
+import { TidemarkError } from '../support/errors.ts'
+import { number } from '../support/kinds.ts'
+import { checkOptions } from '../support/options.ts'
+import { defineRung, type Rung } from './ladder.ts'
+import { isReadable } from './pick-replica.ts'
 
 const DEFAULT_RETRY_AFTER_MS = 1_000
 /** A chain of causes may be circular. */

@@ -3,14 +3,14 @@
  * tries each rung against the router's present knowledge of the cluster.
  */
 
-import type { Node } from '../node/node.js'
-import { Position } from '../position/position.js'
-import { readablePosition } from '../position/readable-position.js'
-import { entriesOf, type Fence, opens } from './fence.js'
-import { type Gather, type Ladder, type Rung, rulesOf, type Situation, type Step } from './ladder.js'
-import { usesPrimary } from './primary.js'
-import type { Router } from './router.js'
-import { type ReadRequest, Walk } from './walk.js'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import { readablePosition } from '../position/readable-position.ts'
+import { entriesOf, type Fence, opens } from './fence.ts'
+import { type Gather, type Ladder, type Rung, rulesOf, type Situation, type Step } from './ladder.ts'
+import { usesPrimary } from './primary.ts'
+import type { Router } from './router.ts'
+import { type ReadRequest, Walk } from './walk.ts'
 
 export interface Explanation {
   /** Which server would serve the read, or the error. If that depends on a wait, the answer also says what happens otherwise. */

@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest'
-import { answer, SeparateServers, T1 } from '../../../test/core/fixtures.js'
-import type { Cluster } from '../cluster/cluster.js'
-import { NEAR_REPLICA } from '../cluster/target.js'
-import { fastest } from './fastest.js'
-import { type Fence, NO_FENCE } from './fence.js'
-import { rulesOf, type Situation, type Step } from './ladder.js'
+import { answer, SeparateServers, T1 } from '../../../test/core/fixtures.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { NEAR_REPLICA } from '../cluster/target.ts'
+import { fastest } from './fastest.ts'
+import { type Fence, NO_FENCE } from './fence.ts'
+import { rulesOf, type Situation, type Step } from './ladder.ts'
 
 const at = (offset: number): Fence => ({ kind: 'at', lineage: T1, offset: BigInt(offset) })
 

@@ -13,14 +13,14 @@
  * taken, and then takes that way. With the guarantee `latest`, it may also use its allowance (`wait-allowance.ts`)
  * and half of its own duration (`read-cost.ts`).
  */
-import type { Cluster } from '../cluster/cluster.js'
-import { NEAR_REPLICA } from '../cluster/target.js'
-import { lagLimitsFor } from '../node/lag-limits.js'
-import type { Node } from '../node/node.js'
-import { checkOptions } from '../support/options.js'
-import { defineRung, type Ladder, type Rung, type Situation, type Step } from './ladder.js'
-import { isFull } from './moves.js'
-import { isReadable, pickReplica } from './pick-replica.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { NEAR_REPLICA } from '../cluster/target.ts'
+import { lagLimitsFor } from '../node/lag-limits.ts'
+import type { Node } from '../node/node.ts'
+import { checkOptions } from '../support/options.ts'
+import { defineRung, type Ladder, type Rung, type Situation, type Step } from './ladder.ts'
+import { isFull } from './moves.ts'
+import { isReadable, pickReplica } from './pick-replica.ts'
 import {
   hasDefaultLimits,
   PRIMARY_OPTIONS,
@@ -28,9 +28,9 @@ import {
   serveOrWaitForSlot,
   slotLimits,
   usablePrimary,
-} from './primary.js'
-import { REPLICA_OPTIONS, type ReplicaOptions } from './replica.js'
-import { LATEST_WAIT_MS } from './wait-allowance.js'
+} from './primary.ts'
+import { REPLICA_OPTIONS, type ReplicaOptions } from './replica.ts'
+import { LATEST_WAIT_MS } from './wait-allowance.ts'
 
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */
 const ALONE_MS = 1_000

@@ -4,14 +4,14 @@
  * A session's fence is computed from the positions of its writes and reads. A failover begins a new history of the log.
  * So a position from an older history must first be translated into the present one, or reported as possibly lost.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../node/node.js'
-import type { Verdict } from '../position/failover-verdict.js'
-import { Position, type PositionEntry } from '../position/position.js'
-import { isLater, isPositionless } from '../position/timeline.js'
-import type { Guarantee } from '../token/history.js'
-import { type History, neededBy } from '../token/history.js'
-import type { ScopeId } from '../token/scope.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Node } from '../node/node.ts'
+import type { Verdict } from '../position/failover-verdict.ts'
+import { Position, type PositionEntry } from '../position/position.ts'
+import { isLater, isPositionless } from '../position/timeline.ts'
+import type { Guarantee } from '../token/history.ts'
+import { type History, neededBy } from '../token/history.ts'
+import type { ScopeId } from '../token/scope.ts'
 
 /**
  * The position that a server must have applied to serve a read.

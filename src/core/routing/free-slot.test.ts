@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { clusterAt } from '../../../test/core/fixtures.js'
-import { WaitingRoom } from '../cluster/waiting-room.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { DEFAULT_LADDER } from './fastest.js'
-import { NO_FENCE } from './fence.js'
-import { Router } from './router.js'
-import type { ReadRequest } from './walk.js'
+import { clusterAt } from '../../../test/core/fixtures.ts'
+import { WaitingRoom } from '../cluster/waiting-room.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { DEFAULT_LADDER } from './fastest.ts'
+import { NO_FENCE } from './fence.ts'
+import { Router } from './router.ts'
+import type { ReadRequest } from './walk.ts'
 
 function hasSlot({ size, inFlight }: { size?: number; inFlight: number }, own: Partial<ReadRequest> = {}): boolean {
   const cluster = clusterAt(0, 0)

@@ -19,12 +19,12 @@
  *
  * A read that a hint or `on` has sent to replicas takes no free slot. It may be a report that would harm the primary.
  */
-import type { Leave } from '../fairness/fair-queue.js'
-import type { Node } from '../node/node.js'
-import { type Rung, rulesOf, type Situation } from './ladder.js'
-import { usesPrimary } from './primary.js'
-import { isForReplicasOnly } from './replicas-only.js'
-import type { ReadRequest } from './walk.js'
+import type { Leave } from '../fairness/fair-queue.ts'
+import type { Node } from '../node/node.ts'
+import { type Rung, rulesOf, type Situation } from './ladder.ts'
+import { usesPrimary } from './primary.ts'
+import { isForReplicasOnly } from './replicas-only.ts'
+import type { ReadRequest } from './walk.ts'
 
 /** Without a pool size, as in the proxy, the primary counts as full at this many requests in progress. */
 const SLOTS_WITHOUT_POOL = 32

@@ -1,9 +1,9 @@
 /** No workload within its capacity makes a healthy replica look stuck or overloaded. `a` is the primary. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
-import { Random } from '../../../proof/simulated/random.js'
-import { simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
-import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.js'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
+import { Random } from '../../../proof/simulated/random.ts'
+import { simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
+import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.ts'
 
 const SEEDS = Array.from({ length: 12 }, (_, index) => index + 1)
 const PHASES = 3

@@ -32,12 +32,12 @@
  *   (`core/routing/session-cache.ts`, `core/read/own-values.ts`).
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Target } from '../cluster/target.js'
-import type { Node } from '../node/node.js'
-import type { Position } from '../position/position.js'
-import type { TidemarkError } from '../support/errors.js'
-import type { Fence } from './fence.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Target } from '../cluster/target.ts'
+import type { Node } from '../node/node.ts'
+import type { Position } from '../position/position.ts'
+import type { TidemarkError } from '../support/errors.ts'
+import type { Fence } from './fence.ts'
 
 /** A copy of the value of `session.put()`, or the reason why it could not be copied. */
 export interface PutValue {

@@ -1,12 +1,12 @@
 /** Stuck and promoted replicas, with the default limits. `test/engines/unhealthy-replicas.long.test.ts` has real servers. */
 import { describe, expect, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
-import type { ReadOptions } from '../../../proof/simulated/simulated-session.js'
-import { simulatedWorld } from '../../../test/engines/simulated-world.js'
-import { fastest } from './fastest.js'
-import { primary } from './primary.js'
-import { replica } from './replica.js'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
+import type { ReadOptions } from '../../../proof/simulated/simulated-session.ts'
+import { simulatedWorld } from '../../../test/engines/simulated-world.ts'
+import { fastest } from './fastest.ts'
+import { primary } from './primary.ts'
+import { replica } from './replica.ts'
 
 const ALONE = [{ id: 'a' }, { id: 'b' }]
 const BALANCED = [{ id: 'a' }, { id: 'reader', balanced: true }]

@@ -15,19 +15,19 @@
  * back too, if it has waited for so long that the replica has everything that its request had seen before.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import type { Leave } from '../fairness/fair-queue.js'
-import { LAG_DEFAULTS } from '../node/lag-limits.js'
-import type { Node } from '../node/node.js'
-import type { Clock } from '../support/clock.js'
-import { MovedSlots } from './free-slot.js'
-import { type Rung, rulesOf, type Situation } from './ladder.js'
-import { NotServedError } from './not-served-error.js'
-import { isTooOld } from './pick-replica.js'
-import { fallsBackToPrimary, usablePrimary } from './primary.js'
-import type { Stop } from './stop.js'
-import type { ReadRequest, Requester, Walk } from './walk.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import type { Leave } from '../fairness/fair-queue.ts'
+import { LAG_DEFAULTS } from '../node/lag-limits.ts'
+import type { Node } from '../node/node.ts'
+import type { Clock } from '../support/clock.ts'
+import { MovedSlots } from './free-slot.ts'
+import { type Rung, rulesOf, type Situation } from './ladder.ts'
+import { NotServedError } from './not-served-error.ts'
+import { isTooOld } from './pick-replica.ts'
+import { fallsBackToPrimary, usablePrimary } from './primary.ts'
+import type { Stop } from './stop.ts'
+import type { ReadRequest, Requester, Walk } from './walk.ts'
 
 /** After this time, a replica within the default lag limit has all that the request saw when it left. */
 const DECISION_MS = LAG_DEFAULTS.maxLagMs

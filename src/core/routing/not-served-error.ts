@@ -1,14 +1,14 @@
 /** The error of a read that no rung of its ladder could serve. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import { Position } from '../position/position.js'
-import { readablePosition } from '../position/readable-position.js'
-import { isLater } from '../position/timeline.js'
-import { TidemarkError } from '../support/errors.js'
-import { entriesOf, type Fence } from './fence.js'
-import { fallsBackToPrimary } from './primary.js'
-import { isQuorum } from './quorum.js'
-import type { Walk } from './walk.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { Position } from '../position/position.ts'
+import { readablePosition } from '../position/readable-position.ts'
+import { isLater } from '../position/timeline.ts'
+import { TidemarkError } from '../support/errors.ts'
+import { entriesOf, type Fence } from './fence.ts'
+import { fallsBackToPrimary } from './primary.ts'
+import { isQuorum } from './quorum.ts'
+import type { Walk } from './walk.ts'
 
 /** No server could serve the read. The message says what the read needed, and why each server could not provide it. */
 export class NotServedError extends TidemarkError {

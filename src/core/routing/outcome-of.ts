@@ -1,16 +1,16 @@
 /** Builds the outcome of a read: what the caller learns about where and how the read was served. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Events } from '../events/events.js'
-import type { FallbackReason, Outcome } from '../events/outcome.js'
-import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
-import type { Node } from '../node/node.js'
-import { type Fence, isLeftMeanwhile } from './fence.js'
-import { type Rung, rulesOf } from './ladder.js'
-import { isTooOld } from './pick-replica.js'
-import { usesOnlyPrimary } from './primary.js'
-import { isQuorum } from './quorum.js'
-import type { Walk } from './walk.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Events } from '../events/events.ts'
+import type { FallbackReason, Outcome } from '../events/outcome.ts'
+import type { Precaution, PrimaryReason } from '../events/primary-reason.ts'
+import type { Node } from '../node/node.ts'
+import { type Fence, isLeftMeanwhile } from './fence.ts'
+import { type Rung, rulesOf } from './ladder.ts'
+import { isTooOld } from './pick-replica.ts'
+import { usesOnlyPrimary } from './primary.ts'
+import { isQuorum } from './quorum.ts'
+import type { Walk } from './walk.ts'
 
 /** The `node` of an outcome when the value came from the session cache. */
 export const SESSION_CACHE = 'session-cache'

@@ -1,10 +1,10 @@
 /** An overloaded replica, in virtual time. `a` is the primary. Each pool has ten connections. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
-import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.js'
-import { fastest } from './fastest.js'
-import { replica } from './replica.js'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
+import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.ts'
+import { fastest } from './fastest.ts'
+import { replica } from './replica.ts'
 
 async function opened(readMs: Record<string, number>, options: Partial<SimulatedDatabaseConfig> = {}) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))

@@ -25,13 +25,13 @@
  *   primary just because other reports are slow, so it stays as long as any single read is running there.
  */
 
-import type { Node } from '../node/node.js'
-import type { StatementKey } from '../node/read-times.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { inBackground } from '../support/in-background.js'
-import { rulesOf } from './ladder.js'
-import { usesPrimary } from './primary.js'
-import { isForReplicasOnly, type ReadPlacement } from './replicas-only.js'
+import type { Node } from '../node/node.ts'
+import type { StatementKey } from '../node/read-times.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { inBackground } from '../support/in-background.ts'
+import { rulesOf } from './ladder.ts'
+import { usesPrimary } from './primary.ts'
+import { isForReplicasOnly, type ReadPlacement } from './replicas-only.ts'
 
 /** A queue ages in steps. So a blocked event loop counts as one step, however long it is. */
 const STEP_MS = 100

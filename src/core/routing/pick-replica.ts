@@ -1,9 +1,9 @@
 /** Chooses the replica that serves a read. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../node/node.js'
-import { type Fence, opens } from './fence.js'
-import type { Situation } from './ladder.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Node } from '../node/node.ts'
+import { type Fence, opens } from './fence.ts'
+import type { Situation } from './ladder.ts'
 
 /** Limits the choice of a replica. */
 export interface Choice {

@@ -2,15 +2,15 @@
  * Presets: complete strategies that an application can choose by name. Each consists of public rungs and
  * policies, so it can be copied and changed.
  */
-import { DEFAULT_LADDER, fastest } from './fastest.js'
-import type { Ladder } from './ladder.js'
-import { primary } from './primary.js'
-import { quorum } from './quorum.js'
-import { replica } from './replica.js'
-import { sessionCache } from './session-cache.js'
-import { sticky } from './sticky.js'
-import { wait } from './wait.js'
-import { appliedOn, type WritePolicy } from './write-policy.js'
+import { DEFAULT_LADDER, fastest } from './fastest.ts'
+import type { Ladder } from './ladder.ts'
+import { primary } from './primary.ts'
+import { quorum } from './quorum.ts'
+import { replica } from './replica.ts'
+import { sessionCache } from './session-cache.ts'
+import { sticky } from './sticky.ts'
+import { wait } from './wait.ts'
+import { appliedOn, type WritePolicy } from './write-policy.ts'
 
 /** A ladder for reads, together with a policy for acknowledging writes. */
 export interface Preset {

@@ -22,12 +22,12 @@
  * - It needs no slot, unless the user has set a limit. It queues fairly with other callers for the pool's connections.
  */
 
-import { hasFairShare } from '../fairness/fair-queue.js'
-import type { Node } from '../node/node.js'
-import { isLater } from '../position/timeline.js'
-import { MAX_TIMER_MS, number } from '../support/kinds.js'
-import { checkOptions, type Kinds } from '../support/options.js'
-import { defineRung, type Rung, rulesOf, type Situation, type Step } from './ladder.js'
+import { hasFairShare } from '../fairness/fair-queue.ts'
+import type { Node } from '../node/node.ts'
+import { isLater } from '../position/timeline.ts'
+import { MAX_TIMER_MS, number } from '../support/kinds.ts'
+import { checkOptions, type Kinds } from '../support/options.ts'
+import { defineRung, type Rung, rulesOf, type Situation, type Step } from './ladder.ts'
 
 export interface PrimaryOptions {
   /**

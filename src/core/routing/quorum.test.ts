@@ -1,14 +1,14 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, ids, newCluster, promote, SeparateServers, T1, T2 } from '../../../test/core/fixtures.js'
-import type { Cluster } from '../cluster/cluster.js'
-import { Position } from '../position/position.js'
-import { ConfigurationError } from '../support/errors.js'
-import { type Fence, NO_FENCE } from './fence.js'
-import { rulesOf, type Situation } from './ladder.js'
-import { primary } from './primary.js'
-import { checkQuorums, type Quorum, quorum } from './quorum.js'
-import { appliedOn, COMMITTED, termsOf } from './write-policy.js'
+import { answer, clusterAt, ids, newCluster, promote, SeparateServers, T1, T2 } from '../../../test/core/fixtures.ts'
+import type { Cluster } from '../cluster/cluster.ts'
+import { Position } from '../position/position.ts'
+import { ConfigurationError } from '../support/errors.ts'
+import { type Fence, NO_FENCE } from './fence.ts'
+import { rulesOf, type Situation } from './ladder.ts'
+import { primary } from './primary.ts'
+import { checkQuorums, type Quorum, quorum } from './quorum.ts'
+import { appliedOn, COMMITTED, termsOf } from './write-policy.ts'
 
 const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })
 

@@ -25,14 +25,14 @@
  * doubt. The cause of the uncertainty does not matter, since a token does not record it: the token of a user whose first request
  * wrote looks like that of an in-doubt commit. `latest` accepts no weaker outcome, so it needs the primary.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import { hasPosition } from '../cluster/target.js'
-import type { Node } from '../node/node.js'
-import { describeValue } from '../support/describe-value.js'
-import { ConfigurationError } from '../support/errors.js'
-import { FLAG } from '../support/kinds.js'
-import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
-import type { Ladder, Rung, RungRules, Step } from './ladder.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { hasPosition } from '../cluster/target.ts'
+import type { Node } from '../node/node.ts'
+import { describeValue } from '../support/describe-value.ts'
+import { ConfigurationError } from '../support/errors.ts'
+import { FLAG } from '../support/kinds.ts'
+import { checkOptions, type Kinds, withDefaults } from '../support/options.ts'
+import type { Ladder, Rung, RungRules, Step } from './ladder.ts'
 import {
   ACKNOWLEDGE_DEFAULTS,
   ACKNOWLEDGE_OPTIONS,
@@ -41,7 +41,7 @@ import {
   termsOf,
   type WritePolicy,
   writeQuorumOf,
-} from './write-policy.js'
+} from './write-policy.ts'
 
 export interface QuorumOptions extends AcknowledgeOptions {
   /**

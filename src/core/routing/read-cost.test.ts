@@ -1,10 +1,10 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { expect, test } from 'vitest'
-import { newCluster } from '../../../test/core/fixtures.js'
-import { systemClock } from '../support/clock.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { ReadCost } from './read-cost.js'
+import { newCluster } from '../../../test/core/fixtures.ts'
+import { systemClock } from '../support/clock.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { ReadCost } from './read-cost.ts'
 
 const node = newCluster([]).node('p')
 node.health.noteLatency(0.1)

@@ -9,8 +9,8 @@
  * - A watched run counts only for as long as the event loop has read its sockets without finding the answer. A blocked or busy
  *   process gets its answers late, which says nothing about the server.
  */
-import type { Node } from '../node/node.js'
-import type { Clock, Timer } from '../support/clock.js'
+import type { Node } from '../node/node.ts'
+import type { Clock, Timer } from '../support/clock.ts'
 
 /** A read may wait for this share of its own duration, besides its allowance (`wait-allowance.ts`). */
 export const WAIT_SHARE = 0.5

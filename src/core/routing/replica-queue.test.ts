@@ -1,14 +1,14 @@
 /** What ends a read's wait in the queue of a healthy replica, in virtual time. `a` is the primary, and each pool has ten connections. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
-import { simulatedWorld } from '../../../test/engines/simulated-world.js'
-import type { RouteOptions } from '../read/read-options.js'
-import { notReady } from './degrade.js'
-import { fastest } from './fastest.js'
-import { primary } from './primary.js'
-import { replica } from './replica.js'
-import { wait } from './wait.js'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
+import { simulatedWorld } from '../../../test/engines/simulated-world.ts'
+import type { RouteOptions } from '../read/read-options.ts'
+import { notReady } from './degrade.ts'
+import { fastest } from './fastest.ts'
+import { primary } from './primary.ts'
+import { replica } from './replica.ts'
+import { wait } from './wait.ts'
 
 const REPORT = { on: 'replica' } as const
 

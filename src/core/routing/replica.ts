@@ -1,10 +1,10 @@
 /** The rung `replica()`: reads from a replica that has the session's writes. */
 
-import { lagLimitsFor } from '../node/lag-limits.js'
-import { number } from '../support/kinds.js'
-import { checkOptions, type Kinds } from '../support/options.js'
-import { defineRung, type Rung } from './ladder.js'
-import { pickReplica } from './pick-replica.js'
+import { lagLimitsFor } from '../node/lag-limits.ts'
+import { number } from '../support/kinds.ts'
+import { checkOptions, type Kinds } from '../support/options.ts'
+import { defineRung, type Rung } from './ladder.ts'
+import { pickReplica } from './pick-replica.ts'
 
 export interface ReplicaOptions {
   /**

@@ -1,14 +1,14 @@
 /** The option `useReplicas: false`: the primary serves every read, and the outcome says whether a replica could have. */
 
-import type { PrimaryReason } from '../events/primary-reason.js'
-import { isReadPool } from '../fairness/pool-shares.js'
-import { opens } from './fence.js'
-import { type Ladder, rulesOf } from './ladder.js'
-import { isReadable } from './pick-replica.js'
-import { fallsBackToPrimary, primary, usesOnlyPrimary } from './primary.js'
-import type { Router } from './router.js'
-import { LATEST_WAIT_MS } from './wait-allowance.js'
-import type { ReadRequest } from './walk.js'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import { isReadPool } from '../fairness/pool-shares.ts'
+import { opens } from './fence.ts'
+import { type Ladder, rulesOf } from './ladder.ts'
+import { isReadable } from './pick-replica.ts'
+import { fallsBackToPrimary, primary, usesOnlyPrimary } from './primary.ts'
+import type { Router } from './router.ts'
+import { LATEST_WAIT_MS } from './wait-allowance.ts'
+import type { ReadRequest } from './walk.ts'
 
 /** See `LagSampler`. */
 export interface SampledLag {

@@ -4,8 +4,8 @@
  * Such a read takes no free slot (`free-slot.ts`), waits for the catalog, queues at a full replica, and is not retried on the
  * primary after a replica's error. If its ladder allows, the primary still serves it while no replica is reachable or fresh enough.
  */
-import type { Ladder } from './ladder.js'
-import { fallsBackToPrimary } from './primary.js'
+import type { Ladder } from './ladder.ts'
+import { fallsBackToPrimary } from './primary.ts'
 
 export interface ReadPlacement {
   /** The option `on`, or else the statement's hint. */

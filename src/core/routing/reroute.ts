@@ -1,6 +1,6 @@
 /** How the code for a database engine reports that a read must move to another node. */
-import type { RerouteReason } from '../events/events.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
+import type { RerouteReason } from '../events/events.ts'
+import type { PrimaryReason } from '../events/primary-reason.ts'
 
 const PRIMARY_REASON_OF: Readonly<Record<RerouteReason, PrimaryReason | undefined>> = {
   'new-incarnation': undefined,

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { T1, T2 } from '../../../test/core/fixtures.js'
-import { Position } from '../position/position.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import type { CacheEntry } from './ladder.js'
-import { SessionCaches } from './session-cache.js'
+import { T1, T2 } from '../../../test/core/fixtures.ts'
+import { Position } from '../position/position.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import type { CacheEntry } from './ladder.ts'
+import { SessionCaches } from './session-cache.ts'
 
 const at = (offset: number, timeline = T1) => Position.at(timeline, BigInt(offset))
 const entry = (n: number, position = at(n)): CacheEntry => ({ rows: [{ n }], position, storedAt: 0 })

@@ -1,8 +1,8 @@
 /** A ladder that reads from one given replica only. */
-import { hasPosition, type Target } from '../cluster/target.js'
-import { defineRung, type Ladder, type Rung, rulesOf, type Step } from './ladder.js'
-import { replica } from './replica.js'
-import { wait } from './wait.js'
+import { hasPosition, type Target } from '../cluster/target.ts'
+import { defineRung, type Ladder, type Rung, rulesOf, type Step } from './ladder.ts'
+import { replica } from './replica.ts'
+import { wait } from './wait.ts'
 
 /**
  * A ladder on which only the replica `node` may serve, at once or after waiting up to `budgetMs` for it to

@@ -1,11 +1,11 @@
 /** Counts the reads on the primary, and says whether one more may go there. `primary.ts` has the reasons for slots. */
 
-import type { Cluster } from '../cluster/cluster.js'
-import { type Caller, FairQueue, type HasRoom, hasFairShare, type Leave } from '../fairness/fair-queue.js'
-import type { Clock } from '../support/clock.js'
-import { isTokenless } from '../token/history.js'
-import { limitsPrimary, usesPrimary } from './primary.js'
-import type { ReadRequest } from './walk.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { type Caller, FairQueue, type HasRoom, hasFairShare, type Leave } from '../fairness/fair-queue.ts'
+import type { Clock } from '../support/clock.ts'
+import { isTokenless } from '../token/history.ts'
+import { limitsPrimary, usesPrimary } from './primary.ts'
+import type { ReadRequest } from './walk.ts'
 
 const NOBODY = 'nobody in particular'
 

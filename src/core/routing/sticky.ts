@@ -1,10 +1,10 @@
 /** The rung `sticky()`: after a write, the session reads from the node that took the write. */
-import { number, oneOf } from '../support/kinds.js'
-import { checkOptions, type Kinds } from '../support/options.js'
-import { type Fence, opens } from './fence.js'
-import { defineRung, type Rung, type Situation } from './ladder.js'
-import { isReadable, pickReplica } from './pick-replica.js'
-import { hasRoomOnPrimary, usablePrimary } from './primary.js'
+import { number, oneOf } from '../support/kinds.ts'
+import { checkOptions, type Kinds } from '../support/options.ts'
+import { type Fence, opens } from './fence.ts'
+import { defineRung, type Rung, type Situation } from './ladder.ts'
+import { isReadable, pickReplica } from './pick-replica.ts'
+import { hasRoomOnPrimary, usablePrimary } from './primary.ts'
 
 export interface StickyOptions {
   /**

@@ -1,8 +1,8 @@
 /** The rung `wait()`: waits for a replica to apply the session's writes. */
-import { MAX_TIMER_MS, number } from '../support/kinds.js'
-import { checkOptions } from '../support/options.js'
-import { defineRung, type Rung, type Vain } from './ladder.js'
-import { isReadable } from './pick-replica.js'
+import { MAX_TIMER_MS, number } from '../support/kinds.ts'
+import { checkOptions } from '../support/options.ts'
+import { defineRung, type Rung, type Vain } from './ladder.ts'
+import { isReadable } from './pick-replica.ts'
 
 /** No replica is expected to catch up in time. */
 const VAIN: Vain = Object.freeze({ kind: 'vain' })

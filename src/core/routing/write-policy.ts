@@ -5,13 +5,13 @@
  * back until other nodes have applied the write, too. In either case the session's token carries the position
  * of the write.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import { ANY_REPLICA, hasPosition, type Target } from '../cluster/target.js'
-import { readablePosition } from '../position/readable-position.js'
-import { describeValue } from '../support/describe-value.js'
-import { ConfigurationError, TidemarkError } from '../support/errors.js'
-import { MAX_TIMER_MS, number, oneOf } from '../support/kinds.js'
-import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { ANY_REPLICA, hasPosition, type Target } from '../cluster/target.ts'
+import { readablePosition } from '../position/readable-position.ts'
+import { describeValue } from '../support/describe-value.ts'
+import { ConfigurationError, TidemarkError } from '../support/errors.ts'
+import { MAX_TIMER_MS, number, oneOf } from '../support/kinds.ts'
+import { checkOptions, type Kinds, withDefaults } from '../support/options.ts'
 
 declare const IS_WRITE_POLICY: unique symbol
 

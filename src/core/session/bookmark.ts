@@ -1,8 +1,8 @@
 /** What one caller has seen, and on which server. `commit-wait/callers.ts` has the rule that uses it. */
-import type { Node } from '../node/node.js'
-import type { FencePosition } from '../routing/fence.js'
-import type { Requester } from '../routing/walk.js'
-import { FailedWaits } from './failed-waits.js'
+import type { Node } from '../node/node.ts'
+import type { FencePosition } from '../routing/fence.ts'
+import type { Requester } from '../routing/walk.ts'
+import { FailedWaits } from './failed-waits.ts'
 
 /**
  * A position of the primary that includes all that any server had shown up to some moment. It is empty until a position

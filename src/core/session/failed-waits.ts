@@ -5,7 +5,7 @@
  * later one is missing too. Once it has arrived, a long-lived session waits again. Skipping a wait never hides a missing
  * write, because the outcome depends only on what has arrived.
  */
-import { Position } from '../position/position.js'
+import { Position } from '../position/position.ts'
 
 /** The part of a region's `Arrivals` that is used here. */
 interface Arrivals {

@@ -10,12 +10,12 @@
  * Floors stay beside the session's own positions, because a join could not be undone. A read without a primary must be able to
  * leave them out (`execution/floors.ts`).
  */
-import type { Position } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
-import { type History, includesHistory, joinHistories } from '../token/history.js'
-import type { ObjectFloor } from './object-floor.js'
-import { joinRedirects, type Redirect } from './redirect-floor.js'
-import { laterOf, type PositionAfter, TimedFloor } from './timed-floor.js'
+import type { Position } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
+import { type History, includesHistory, joinHistories } from '../token/history.ts'
+import type { ObjectFloor } from './object-floor.ts'
+import { joinRedirects, type Redirect } from './redirect-floor.ts'
+import { laterOf, type PositionAfter, TimedFloor } from './timed-floor.ts'
 
 export interface FloorContext {
   readonly clock: Clock

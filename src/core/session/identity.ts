@@ -1,7 +1,7 @@
 /** Who a session acts for: a user, or a visitor who is known only by an address. */
-import type { Caller } from '../fairness/fair-queue.js'
-import type { Author } from '../routing/session-cache.js'
-import type { SessionOptions } from './session-options.js'
+import type { Caller } from '../fairness/fair-queue.ts'
+import type { Author } from '../routing/session-cache.ts'
+import type { SessionOptions } from './session-options.ts'
 
 export class Identity {
   readonly #address: SessionOptions['address']

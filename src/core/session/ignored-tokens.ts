@@ -1,9 +1,9 @@
 /** Tells the operator when a session ignores a token by a mistake of the program. Its reads may then be old in silence. */
-import type { OperatorLog } from '../events/operator-log.js'
-import { describeValue } from '../support/describe-value.js'
-import { type Guarantee, isTokenless } from '../token/history.js'
-import type { TokenRejection } from '../token/layout.js'
-import type { SessionOptions } from './session-options.js'
+import type { OperatorLog } from '../events/operator-log.ts'
+import { describeValue } from '../support/describe-value.ts'
+import { type Guarantee, isTokenless } from '../token/history.ts'
+import type { TokenRejection } from '../token/layout.ts'
+import type { SessionOptions } from './session-options.ts'
 
 const OTHER_SECRET =
   "db.session() ignored a token that was signed with another secret, so its reads may miss that token's writes. Give all " +

@@ -1,14 +1,14 @@
 /** Makes a session's reads depend on the writes that others have shared for an object. */
 
-import { keyOfObject } from '../store/shared-writes.js'
-import { ConfigurationError } from '../support/errors.js'
-import { OBJECT_NAME } from '../support/object-name.js'
-import { checkOptions } from '../support/options.js'
-import type { Guarantee } from '../token/history.js'
-import type { CausalHistory } from './causal-history.js'
-import { ObjectFloor } from './object-floor.js'
-import type { ReadNeeds } from './request-needs.js'
-import type { SharedBySessions } from './shared-by-sessions.js'
+import { keyOfObject } from '../store/shared-writes.ts'
+import { ConfigurationError } from '../support/errors.ts'
+import { OBJECT_NAME } from '../support/object-name.ts'
+import { checkOptions } from '../support/options.ts'
+import type { Guarantee } from '../token/history.ts'
+import type { CausalHistory } from './causal-history.ts'
+import { ObjectFloor } from './object-floor.ts'
+import type { ReadNeeds } from './request-needs.ts'
+import type { SharedBySessions } from './shared-by-sessions.ts'
 
 interface Reader {
   readonly guarantee: Guarantee

@@ -11,8 +11,8 @@
  * The lookup waits until a read needs it, as a user's does. It thus takes that read's turn among the callers
  * (`fairness/admission.ts`), and runs beside the user's lookup. A later answer only includes more.
  */
-import { Position } from '../position/position.js'
-import { MAX_KEYS_AT_ONCE, type SharedWrites } from '../store/shared-writes.js'
+import { Position } from '../position/position.ts'
+import { MAX_KEYS_AT_ONCE, type SharedWrites } from '../store/shared-writes.ts'
 
 export class ObjectFloor {
   readonly #shared: SharedWrites | undefined

@@ -13,10 +13,10 @@
  * **Only writes count.** Monotonic reads issue a token for each page. If that renewed the floor, two tabs would keep each other on
  * the primary. For the same reason, teammates' writes stay out of such a client's tokens (`ClientTokens`).
  */
-import { Position } from '../position/position.js'
-import { allWrites, EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.js'
-import type { TokenContent } from '../token/layout.js'
-import { issuedBefore } from './redirect-floor.js'
+import { Position } from '../position/position.ts'
+import { allWrites, EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.ts'
+import type { TokenContent } from '../token/layout.ts'
+import { issuedBefore } from './redirect-floor.ts'
 
 /** A token with a valid signature that is bound to another user. */
 export interface OtherUserToken {

@@ -1,15 +1,15 @@
 /** What an application sees of a session. `session.ts` implements it. */
 
-import type { Outcome } from '../events/outcome.js'
-import type { Position } from '../position/position.js'
-import type { Ladder } from '../routing/ladder.js'
-import type { WritePolicy } from '../routing/write-policy.js'
-import type { ConsistencyToken } from '../token/codec.js'
-import type { Guarantee, History } from '../token/history.js'
-import type { Freshness } from './freshness.js'
-import type { LastWrite } from './last-write.js'
-import type { SessionOptions } from './session-options.js'
-import type { UserId } from './user-id.js'
+import type { Outcome } from '../events/outcome.ts'
+import type { Position } from '../position/position.ts'
+import type { Ladder } from '../routing/ladder.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+import type { ConsistencyToken } from '../token/codec.ts'
+import type { Guarantee, History } from '../token/history.ts'
+import type { Freshness } from './freshness.ts'
+import type { LastWrite } from './last-write.ts'
+import type { SessionOptions } from './session-options.ts'
+import type { UserId } from './user-id.ts'
 
 /**
  * Tracks what one user has written and read, and therefore which writes that user's next read must see. Each engine's

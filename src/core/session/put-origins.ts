@@ -1,6 +1,6 @@
 /** The writes that a value of `session.put()` may come from. `transaction/pending-puts.ts` and `read/put-values.ts` have the rules. */
-import type { Author, KeptValue } from '../routing/session-cache.js'
-import type { History } from '../token/history.js'
+import type { Author, KeptValue } from '../routing/session-cache.ts'
+import type { History } from '../token/history.ts'
 
 /** An open transaction, which holds values until its commit. */
 export interface PutHolder {

@@ -13,10 +13,10 @@
  *
  * **Known limit.** Two hosts can issue the same token, if their clocks show the same millisecond. The earlier one's floor counts.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { Position } from '../position/position.js'
-import type { TokenCodec } from '../token/codec.js'
-import { type Guarantee, type History, neededBy } from '../token/history.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Position } from '../position/position.ts'
+import type { TokenCodec } from '../token/codec.ts'
+import { type Guarantee, type History, neededBy } from '../token/history.ts'
 
 const MAX_CLOCK_SKEW_MS = 60_000
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { OPT_IN, readNeeds } from './request-needs.js'
+import { OPT_IN, readNeeds } from './request-needs.ts'
 
 const BOTH = [false, true]
 const FACTS = {

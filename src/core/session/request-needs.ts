@@ -20,8 +20,8 @@
  *
  * `http/request/request-facts.ts` takes the facts from HTTP.
  */
-import type { Precaution } from '../events/primary-reason.js'
-import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../token/history.js'
+import type { Precaution } from '../events/primary-reason.ts'
+import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../token/history.ts'
 
 /** What an adapter knows of a request. */
 export interface RequestFacts {

@@ -1,4 +1,4 @@
-import type { RequestFacts } from './request-needs.js'
+import type { RequestFacts } from './request-needs.ts'
 
 /** A request's target may be a whole URL, with a password or a fragment. */
 const BESIDE_PATH = /(?<=^\S+ )\w+:\/\/[^/]*|#.*/gs

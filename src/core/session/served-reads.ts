@@ -1,7 +1,7 @@
 /** Remembers how a session's reads were served. Caches decide by it whether they may keep what was read. */
-import type { Outcome } from '../events/outcome.js'
-import type { Position } from '../position/position.js'
-import { type Freshness, isWorse } from './freshness.js'
+import type { Outcome } from '../events/outcome.ts'
+import type { Position } from '../position/position.ts'
+import { type Freshness, isWorse } from './freshness.ts'
 
 /** A read's wait for writes from other regions. */
 export type RegionWait = Pick<Outcome, 'wait' | 'waitedMs'>

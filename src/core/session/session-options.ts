@@ -1,11 +1,11 @@
 /** The options of a session. */
 
-import type { Ladder } from '../routing/ladder.js'
-import type { WritePolicy } from '../routing/write-policy.js'
-import { ANYTHING, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../support/kinds.js'
-import type { Kinds } from '../support/options.js'
-import type { Guarantee } from '../token/history.js'
-import type { RequestFacts } from './request-needs.js'
+import type { Ladder } from '../routing/ladder.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+import { ANYTHING, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../support/kinds.ts'
+import type { Kinds } from '../support/options.ts'
+import type { Guarantee } from '../token/history.ts'
+import type { RequestFacts } from './request-needs.ts'
 
 export interface SessionOptions {
   /**

@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'vitest'
-import { listen, SECRET, T1, T2 } from '../../../test/core/fixtures.js'
-import { MAX_OFFSET, Position } from '../position/position.js'
-import { enterRead } from '../read/read-form.js'
-import { StoredPositions } from '../store/stored-positions.js'
-import { memoryTokenStore, type TokenStore } from '../store/token-store.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { TokenCodec } from '../token/codec.js'
-import { EMPTY_HISTORY, sameHistory, UNCERTAIN_HISTORY } from '../token/history.js'
-import { Session, type SessionContext, type SessionOptions, type Tokens } from './session.js'
+import { listen, SECRET, T1, T2 } from '../../../test/core/fixtures.ts'
+import { MAX_OFFSET, Position } from '../position/position.ts'
+import { enterRead } from '../read/read-form.ts'
+import { StoredPositions } from '../store/stored-positions.ts'
+import { memoryTokenStore, type TokenStore } from '../store/token-store.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { TokenCodec } from '../token/codec.ts'
+import { EMPTY_HISTORY, sameHistory, UNCERTAIN_HISTORY } from '../token/history.ts'
+import { Session, type SessionContext, type SessionOptions, type Tokens } from './session.ts'
 
 const at = (offset: number, timeline = T1) => Position.at(timeline, BigInt(offset))
 

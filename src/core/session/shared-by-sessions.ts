@@ -1,11 +1,11 @@
-import type { Position } from '../position/position.js'
-import type { SharedWrites } from '../store/shared-writes.js'
-import type { StoredPositions } from '../store/stored-positions.js'
-import type { Clock } from '../support/clock.js'
-import type { TokenCodec } from '../token/codec.js'
-import type { Guarantee } from '../token/history.js'
-import type { IgnoredTokens } from './ignored-tokens.js'
-import type { PositionAfter } from './timed-floor.js'
+import type { Position } from '../position/position.ts'
+import type { SharedWrites } from '../store/shared-writes.ts'
+import type { StoredPositions } from '../store/stored-positions.ts'
+import type { Clock } from '../support/clock.ts'
+import type { TokenCodec } from '../token/codec.ts'
+import type { Guarantee } from '../token/history.ts'
+import type { IgnoredTokens } from './ignored-tokens.ts'
+import type { PositionAfter } from './timed-floor.ts'
 
 /** What all sessions of one database share. `S`: the class of the sessions. */
 export interface SharedBySessions<S> {

@@ -9,9 +9,9 @@
  * **What is sound.** The position is added to an entry that exists. Any other entry begins with the primary's present position,
  * which also stands for the writes of an uncertain token.
  */
-import { MAX_OFFSET, Position } from '../position/position.js'
-import { NO_ANSWER, type StoredPositions } from '../store/stored-positions.js'
-import { allWrites, type History } from '../token/history.js'
+import { MAX_OFFSET, Position } from '../position/position.ts'
+import { NO_ANSWER, type StoredPositions } from '../store/stored-positions.ts'
+import { allWrites, type History } from '../token/history.ts'
 
 export interface MergeTarget {
   readonly user: string

@@ -12,9 +12,9 @@
  * **Without a sample,** the read asks the primary. If there is none, the read is served with the tokens that are left, and
  * its outcome says `eventual` (`execution/floors.ts`).
  */
-import type { Position } from '../position/position.js'
-import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../token/history.js'
-import type { ObjectFloor } from './object-floor.js'
+import type { Position } from '../position/position.ts'
+import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../token/history.ts'
+import type { ObjectFloor } from './object-floor.ts'
 
 /** See `PrimarySamples.after`. */
 export type PositionAfter = (time: number, queried?: Position) => Position | undefined

@@ -1,5 +1,5 @@
-import { describeValue } from '../support/describe-value.js'
-import { ConfigurationError } from '../support/errors.js'
+import { describeValue } from '../support/describe-value.ts'
+import { ConfigurationError } from '../support/errors.ts'
 
 /** A user's ID. `undefined`, `null` and `''` mean that there is no user. */
 export type UserId = string | number | bigint | null | undefined

@@ -5,7 +5,7 @@
  * and may have just created that key, so the lookup needs the primary's position. The session keeps that position, because it may
  * not show the client older rows afterwards. The store's older position for the user then changes nothing.
  */
-import type { OperatorLog } from '../events/operator-log.js'
+import type { OperatorLog } from '../events/operator-log.ts'
 
 const EARLY_READ =
   'a read ran before identify(), for a client that sent credentials but no token. Such a request cannot use the token store, ' +

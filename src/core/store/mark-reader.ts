@@ -1,10 +1,10 @@
 /** Rules 2 to 4 of `store-mark.ts`: finds out whether the token store can be trusted, and from which position on. */
-import { Position } from '../position/position.js'
-import { describeError } from '../support/describe-error.js'
-import { inBackground } from '../support/in-background.js'
-import { isWithin, LONG_AGO, type Moment, momentOf } from '../support/moment.js'
-import { settleWithin } from '../support/settle-within.js'
-import { LEASE_MS, type Mark, type MarkContext, RENEW_MS, termOf, UNAVAILABLE } from './store-mark.js'
+import { Position } from '../position/position.ts'
+import { describeError } from '../support/describe-error.ts'
+import { inBackground } from '../support/in-background.ts'
+import { isWithin, LONG_AGO, type Moment, momentOf } from '../support/moment.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import { LEASE_MS, type Mark, type MarkContext, RENEW_MS, termOf, UNAVAILABLE } from './store-mark.ts'
 
 /** A single failed query is normal when the primary restarts. */
 const FAILURES_TO_LOG = 3

@@ -1,8 +1,8 @@
 /** Rule 1 of `store-mark.ts`: holds a write that the token store lacks until no process trusts the store. */
-import { inBackground } from '../support/in-background.js'
-import { isWithin, type Moment, momentOf, sleepUntil } from '../support/moment.js'
-import { settleWithin } from '../support/settle-within.js'
-import { COVERS_MS, HOLD_MS, type MarkContext, RENEW_MS, termOf, UNAVAILABLE } from './store-mark.js'
+import { inBackground } from '../support/in-background.ts'
+import { isWithin, type Moment, momentOf, sleepUntil } from '../support/moment.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import { COVERS_MS, HOLD_MS, type MarkContext, RENEW_MS, termOf, UNAVAILABLE } from './store-mark.ts'
 
 /** A write is acknowledged without a mark if the primary takes none for this long. */
 export const GIVE_UP_MS = 5_000

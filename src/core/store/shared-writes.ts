@@ -9,11 +9,11 @@
  * - **An object's position from before a failover does not count.** A position of the new primary includes all that has
  *   survived, and cannot make a reader hear of somebody else's loss.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import { Position } from '../position/position.js'
-import { scopeId } from '../token/scope.js'
-import { ShareQueue } from './share-queue.js'
-import { NO_ANSWER, type StoredPositions } from './stored-positions.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import { Position } from '../position/position.ts'
+import { scopeId } from '../token/scope.ts'
+import { ShareQueue } from './share-queue.ts'
+import { NO_ANSWER, type StoredPositions } from './stored-positions.ts'
 
 /** All releases must agree on this number, and on {@link keyOfObject}. */
 export const OBJECT_KEYS = 1_024

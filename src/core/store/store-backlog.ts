@@ -11,12 +11,12 @@
  * 3. All kept positions are stored, and no new write has failed meanwhile.
  * 4. The report is withdrawn.
  */
-import { Position } from '../position/position.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { RecentMap } from '../support/recent-map.js'
-import { settleWithin } from '../support/settle-within.js'
-import type { StoreHealth } from './store-health.js'
-import type { TokenStore } from './token-store.js'
+import { Position } from '../position/position.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { RecentMap } from '../support/recent-map.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import type { StoreHealth } from './store-health.ts'
+import type { TokenStore } from './token-store.ts'
 
 /** With more users than this, the oldest position is dropped. */
 const MAX_UNSTORED = 10_000

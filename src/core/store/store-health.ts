@@ -1,9 +1,9 @@
 /** Logs one line when the token store begins to fail, and one when it works again. */
-import { publish } from '../events/events.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import type { Clock } from '../support/clock.js'
-import { describeError } from '../support/describe-error.js'
-import type { TokenStore } from './token-store.js'
+import { publish } from '../events/events.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { Clock } from '../support/clock.ts'
+import { describeError } from '../support/describe-error.ts'
+import type { TokenStore } from './token-store.ts'
 
 /** An outage ends with the first success that comes this long after the last failure. */
 const QUIET_MS = 10_000

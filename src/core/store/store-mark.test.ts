@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { Position } from '../position/position.js'
-import { Session } from '../session/session.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { TokenCodec } from '../token/codec.js'
-import { UNRECORDED } from './mark-writer.js'
-import { MARK_MS, type MarkRow, UNAVAILABLE } from './store-mark.js'
-import { StoredPositions } from './stored-positions.js'
-import { memoryTokenStore, type TokenStore } from './token-store.js'
+import { Position } from '../position/position.ts'
+import { Session } from '../session/session.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { TokenCodec } from '../token/codec.ts'
+import { UNRECORDED } from './mark-writer.ts'
+import { MARK_MS, type MarkRow, UNAVAILABLE } from './store-mark.ts'
+import { StoredPositions } from './stored-positions.ts'
+import { memoryTokenStore, type TokenStore } from './token-store.ts'
 
 const at = (offset: number) => Position.at('a', BigInt(offset))
 const down = () => Promise.reject(new Error('down'))

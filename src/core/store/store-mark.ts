@@ -20,10 +20,10 @@
  * **Assumptions.** The processes' clocks run at the same rate within 5 %, and the primary's clock does not jump ahead by more
  * than `MARK_MS - COVERS_MS` during a mark. All releases must agree on these four times.
  */
-import type { Cluster } from '../cluster/cluster.js'
-import type { OperatorLog } from '../events/operator-log.js'
-import type { Position } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { OperatorLog } from '../events/operator-log.ts'
+import type { Position } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
 
 /** How long a mark stands, on the primary's clock. */
 export const MARK_MS = 3_000

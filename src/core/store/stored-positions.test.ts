@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { Position } from '../position/position.js'
-import { VirtualClock } from '../support/virtual-clock.js'
-import { StoredPositions } from './stored-positions.js'
-import { memoryTokenStore, type TokenStore } from './token-store.js'
+import { Position } from '../position/position.ts'
+import { VirtualClock } from '../support/virtual-clock.ts'
+import { StoredPositions } from './stored-positions.ts'
+import { memoryTokenStore, type TokenStore } from './token-store.ts'
 
 const at = (offset: number) => Position.at('a', BigInt(offset))
 const never = () => new Promise<never>(() => {})

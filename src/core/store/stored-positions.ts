@@ -8,17 +8,17 @@
  * Only the first writes of an outage wait. Later ones skip the store, and find a mark that has stood long enough.
  */
 
-import { DEFAULT_NAME } from '../events/events.js'
-import { Position } from '../position/position.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { settleWithin } from '../support/settle-within.js'
-import { EarlyReads } from './early-reads.js'
-import { MarkReader } from './mark-reader.js'
-import { MarkWriter } from './mark-writer.js'
-import { StoreBacklog } from './store-backlog.js'
-import { SlowLookup, StoreHealth } from './store-health.js'
-import { type MarkContext, RENEW_MS } from './store-mark.js'
-import type { TokenStore } from './token-store.js'
+import { DEFAULT_NAME } from '../events/events.ts'
+import { Position } from '../position/position.ts'
+import type { Clock, Timer } from '../support/clock.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import { EarlyReads } from './early-reads.ts'
+import { MarkReader } from './mark-reader.ts'
+import { MarkWriter } from './mark-writer.ts'
+import { StoreBacklog } from './store-backlog.ts'
+import { SlowLookup, StoreHealth } from './store-health.ts'
+import { type MarkContext, RENEW_MS } from './store-mark.ts'
+import type { TokenStore } from './token-store.ts'
 
 const LOOKUP_RETRY_MS = 250
 /**

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { Position } from '../position/position.js'
-import { memoryTokenStore } from './token-store.js'
+import { Position } from '../position/position.ts'
+import { memoryTokenStore } from './token-store.ts'
 
 const position = fc
   .array(fc.record({ lineage: fc.constantFrom('a', 'b'), offset: fc.bigInt(0n, 9n) }), { minLength: 1, maxLength: 2 })

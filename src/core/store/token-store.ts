@@ -16,10 +16,10 @@
  */
 
 import { LRUCache } from 'lru-cache'
-import { Position } from '../position/position.js'
-import { systemClock } from '../support/clock.js'
-import { CALLBACK, MAX_ENTRIES, number } from '../support/kinds.js'
-import { checkOptions } from '../support/options.js'
+import { Position } from '../position/position.ts'
+import { systemClock } from '../support/clock.ts'
+import { CALLBACK, MAX_ENTRIES, number } from '../support/kinds.ts'
+import { checkOptions } from '../support/options.ts'
 
 /**
  * Keeps the newest write position of each known user. So a device without a token, or with an old one, still sees what

@@ -1,7 +1,7 @@
 /** Collects many callers' requests into one call, for example one SQL statement for the positions of all users. */
 
-import { inBackground } from './in-background.js'
-import { setImmediate } from './timers.js'
+import { inBackground } from './in-background.ts'
+import { setImmediate } from './timers.ts'
 
 /** The most items that one call of `work` gets. Further items wait for the next call. */
 const MAX_TOGETHER = 1_000

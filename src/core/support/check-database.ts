@@ -1,5 +1,5 @@
-import { describeValue, isObject } from './describe-value.js'
-import { ConfigurationError } from './errors.js'
+import { describeValue, isObject } from './describe-value.ts'
+import { ConfigurationError } from './errors.ts'
 
 /**
  * Throws {@link ConfigurationError} unless `db` has the `member` that the entry point `where` uses. In plain JavaScript, a

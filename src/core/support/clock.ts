@@ -1,8 +1,8 @@
 /** The clock that all code in `src/core` uses. The simulator replaces it by a clock with virtual time. */
 // Imported once: each access to the global `performance` would run a getter.
 import { performance } from 'node:perf_hooks'
-import { inBackground } from './in-background.js'
-import { clearTimeout, setImmediate, setTimeout } from './timers.js'
+import { inBackground } from './in-background.ts'
+import { clearTimeout, setImmediate, setTimeout } from './timers.ts'
 
 /**
  * The only source of time, timers and randomness in Tidemark's core. The simulator replaces this one object and runs the real

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { freezableClock } from '../../../test/support/freezable-clock.js'
-import { setDeadline } from './deadline.js'
-import { measureStandstill } from './measure-standstill.js'
+import { freezableClock } from '../../../test/support/freezable-clock.ts'
+import { setDeadline } from './deadline.ts'
+import { measureStandstill } from './measure-standstill.ts'
 
 test.each([
   ['blocks use up only a step each', [5_000, 5_000, 5_000], false],

@@ -5,7 +5,7 @@
  * server late whose answer has long arrived. Here the time passes in steps, and each begins when the last has ended. A
  * block uses up one step, however long it is. And the sockets are read between two steps.
  */
-import type { Clock, Timer } from './clock.js'
+import type { Clock, Timer } from './clock.ts'
 
 const STEPS = 10
 /** A step that is this late shows a frozen process. A gateway may have forgotten the connection, so waiting gains nothing. */

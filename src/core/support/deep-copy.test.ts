@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events'
 import { DataTypes, Sequelize } from 'sequelize'
 import { expect, test } from 'vitest'
-import { deepCopy } from './deep-copy.js'
+import { deepCopy } from './deep-copy.ts'
 
 class Album {
   photos = [{ album: this }]

@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module'
 import { expect, test, vi } from 'vitest'
-import { delaySettling } from './delay-settling.js'
+import { delaySettling } from './delay-settling.ts'
 
 const nextTurn = () => new Promise(resolve => setImmediate(resolve))
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Hysteresis } from './hysteresis.js'
+import { Hysteresis } from './hysteresis.ts'
 
 test('is raised after enough time above the threshold, and cleared after enough time well below it', () => {
   const state = new Hysteresis(1_000, { holdMs: 100, release: 0.8 })

@@ -9,7 +9,7 @@
  * that awaits such work continues in its own context.
  */
 import { AsyncResource } from 'node:async_hooks'
-import { untraced } from './untraced.js'
+import { untraced } from './untraced.ts'
 
 /** The context in which this module was loaded. No session can exist before that. */
 const BACKGROUND = new AsyncResource('tidemark:background')

@@ -3,7 +3,7 @@ import { createServer, request } from 'node:http'
 import { connect, createServer as createHttp2Server } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { IncomingRequests } from './incoming-requests.js'
+import { IncomingRequests } from './incoming-requests.ts'
 
 test('a request goes on in the listener of its `end`, also if its body comes late', async () => {
   const requests = new IncomingRequests()

@@ -1,5 +1,5 @@
 /** Lets a caller wait for background work, which by itself does not keep the process alive. */
-import type { Clock } from './clock.js'
+import type { Clock } from './clock.ts'
 
 /** The longest time that a timer can run. */
 const FOR_EVER_MS = 2 ** 31 - 1

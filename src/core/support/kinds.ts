@@ -1,7 +1,7 @@
 /** Checks for option values that several parts of Tidemark accept. `checkOptions` runs them. */
 
-import { describeValue, isObject } from './describe-value.js'
-import type { Kind } from './options.js'
+import { describeValue, isObject } from './describe-value.ts'
+import type { Kind } from './options.ts'
 
 /** The longest delay that Node's timers accept, in milliseconds. A timer with a longer delay fires at once. */
 export const MAX_TIMER_MS = 2 ** 31 - 1

@@ -1,4 +1,4 @@
-import type { Clock } from './clock.js'
+import type { Clock } from './clock.ts'
 
 /**
  * Begins to watch whether this process runs, with a timer every `tickMs`. The returned function ends that, and returns the

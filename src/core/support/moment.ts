@@ -1,5 +1,5 @@
 /** The age of something that must expire. On Linux the monotonic clock stands still while the machine is suspended. */
-import type { Clock } from './clock.js'
+import type { Clock } from './clock.ts'
 
 export interface Moment {
   readonly at: number

@@ -1,4 +1,4 @@
-import type { Kind } from './options.js'
+import type { Kind } from './options.ts'
 
 /** The name of an object whose writes are shared. An object that was converted to a string names nothing. */
 export const OBJECT_NAME: Kind = {

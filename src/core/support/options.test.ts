@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { ConfigurationError } from './errors.js'
-import { FLAG, number, oneOf } from './kinds.js'
-import { checkOptions, type Kinds, nearest, withDefaults } from './options.js'
+import { ConfigurationError } from './errors.ts'
+import { FLAG, number, oneOf } from './kinds.ts'
+import { checkOptions, type Kinds, nearest, withDefaults } from './options.ts'
 
 interface Example {
   readonly isolationLevel?: 'serializable'

@@ -5,8 +5,8 @@
  * 'serializable' }` would believe that the transaction is serializable.
  */
 
-import { describeValue, isObject } from './describe-value.js'
-import { ConfigurationError } from './errors.js'
+import { describeValue, isObject } from './describe-value.ts'
+import { ConfigurationError } from './errors.ts'
 
 /** What values an option accepts. */
 export interface Kind {

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { RecentMap } from './recent-map.js'
+import { RecentMap } from './recent-map.ts'
 
 /** The same map in the simplest form, for comparison. Sorted by last use, oldest first. */
 class Model {

@@ -1,6 +1,6 @@
 /** Loads optional peer dependencies, such as `@opentelemetry/api`. */
 import { createRequire } from 'node:module'
-import { ConfigurationError, MissingPeerError } from './errors.js'
+import { ConfigurationError, MissingPeerError } from './errors.ts'
 
 /** Copies that take the place of peers. Only the command line has any: it must work after one installation. */
 export const builtInPeers = new Map<string, () => unknown>()

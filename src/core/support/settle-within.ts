@@ -1,7 +1,7 @@
 /** A time limit for work that may hang, such as a query to a server or a store. */
 
-import type { Clock } from './clock.js'
-import { setDeadline } from './deadline.js'
+import type { Clock } from './clock.ts'
+import { setDeadline } from './deadline.ts'
 
 /** The result of finished work: its value, or the error that it ended with. */
 export type Settled<T> = { readonly value: T } | { readonly cause: unknown }

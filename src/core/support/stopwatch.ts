@@ -1,5 +1,5 @@
-import type { Clock } from './clock.js'
-import { measureStandstill } from './measure-standstill.js'
+import type { Clock } from './clock.ts'
+import { measureStandstill } from './measure-standstill.ts'
 
 const TICK_MS = 20
 

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from './clock.js'
+import { systemClock } from './clock.ts'
 
 test('the clock runs while an application’s test fakes the timers', async () => {
   const fired: string[] = []

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from './virtual-clock.js'
+import { VirtualClock } from './virtual-clock.ts'
 
 test('time moves only by advance, and timers fire in the order of their times, then of their creation', async () => {
   const clock = new VirtualClock()

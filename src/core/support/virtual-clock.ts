@@ -1,5 +1,5 @@
 /** Virtual time for the simulator and for tests. */
-import type { Clock, Timer } from './clock.js'
+import type { Clock, Timer } from './clock.ts'
 
 interface PendingTimer {
   readonly at: number

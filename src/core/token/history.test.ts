@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { Position } from '../position/position.js'
-import { EMPTY_HISTORY, type History, joinHistories, sameHistory, UNCERTAIN_HISTORY } from './history.js'
+import { Position } from '../position/position.ts'
+import { EMPTY_HISTORY, type History, joinHistories, sameHistory, UNCERTAIN_HISTORY } from './history.ts'
 
 const position = fc
   .array(fc.record({ lineage: fc.constantFrom('a', 'b'), offset: fc.bigInt(0n, 3n) }), { maxLength: 3 })

@@ -7,10 +7,10 @@
  *
  * **Read in this order:** this file, `codec.ts`, `layout.ts`, `scope.ts`, `overflow.ts`.
  */
-import { MAX_OFFSET, Position } from '../position/position.js'
-import type { Clock } from '../support/clock.js'
-import type { Marks, ScopeId } from './scope.js'
-import { boundMarks, joinMarks, sameMarks } from './scope.js'
+import { MAX_OFFSET, Position } from '../position/position.ts'
+import type { Clock } from '../support/clock.ts'
+import type { Marks, ScopeId } from './scope.ts'
+import { boundMarks, joinMarks, sameMarks } from './scope.ts'
 
 /** What a session requires of its reads: see docs/guarantees.md#choose-a-guarantee. */
 export type Guarantee =

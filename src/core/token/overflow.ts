@@ -12,8 +12,8 @@
  * present positions, and a loss in one of them is not told.
  */
 
-import { MAX_OFFSET, Position } from '../position/position.js'
-import { incarnationPart, splitTimeline } from '../position/timeline.js'
+import { MAX_OFFSET, Position } from '../position/position.ts'
+import { incarnationPart, splitTimeline } from '../position/timeline.ts'
 
 /** Placeholders that stand for all positions in `timelines`: one for each history, and at most `max`. */
 export function placeholdersFor(timelines: readonly string[], max: number): Position {

@@ -1,10 +1,10 @@
 /** Releases run side by side. These texts come from the released codec, and must never change. */
 import { expect, test } from 'vitest'
-import { Position } from '../position/position.js'
-import { systemClock } from '../support/clock.js'
-import { TokenCodec } from './codec.js'
-import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from './history.js'
-import { SIGNATURE_BYTES } from './layout.js'
+import { Position } from '../position/position.ts'
+import { systemClock } from '../support/clock.ts'
+import { TokenCodec } from './codec.ts'
+import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from './history.ts'
+import { SIGNATURE_BYTES } from './layout.ts'
 
 const NOW = 1_700_000_000_000
 const codec = new TokenCodec({ secret: 'the secret of the fixtures', clock: { ...systemClock, wallNow: () => NOW } })

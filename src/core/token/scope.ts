@@ -11,7 +11,7 @@
  * become part of the position that all reads must see. Again, reads may wait for more, never for less. The
  * oldest go first, because replicas have probably applied them already.
  */
-import type { Position } from '../position/position.js'
+import type { Position } from '../position/position.ts'
 
 /** A 32-bit hash of a scope's name. */
 export type ScopeId = number

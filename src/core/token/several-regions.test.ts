@@ -1,10 +1,10 @@
 /** Tokens of users who write in several regions: how many regions fit, and what happens with more. */
 import { expect, test } from 'vitest'
-import { SECRET, SYSTEM } from '../../../test/core/fixtures.js'
-import { Position } from '../position/position.js'
-import { lineageOf } from '../position/timeline.js'
-import { TokenCodec } from './codec.js'
-import { EMPTY_HISTORY, type History, sameHistory, UNCERTAIN_HISTORY } from './history.js'
+import { SECRET, SYSTEM } from '../../../test/core/fixtures.ts'
+import { Position } from '../position/position.ts'
+import { lineageOf } from '../position/timeline.ts'
+import { TokenCodec } from './codec.ts'
+import { EMPTY_HISTORY, type History, sameHistory, UNCERTAIN_HISTORY } from './history.ts'
 
 const codec = new TokenCodec({ secret: SECRET })
 const carried = (history: History) => codec.decode(codec.encode(history, { boundTo: 'ann' }), { boundTo: 'ann' })

@@ -1,8 +1,8 @@
 import { createHmac } from 'node:crypto'
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { MAX_TOKEN_BYTES, SIGNATURE_BYTES } from './layout.js'
-import { Signer } from './signer.js'
+import { MAX_TOKEN_BYTES, SIGNATURE_BYTES } from './layout.ts'
+import { Signer } from './signer.ts'
 
 test.each([16, 63, 64, 65, 200])("signs as Node's HMAC does, message after message, with a secret of %i bytes", async length => {
   const secrets = fc.uint8Array({ minLength: length, maxLength: length })

@@ -5,7 +5,7 @@
  * and takes nearly three times as long. Each response to a write needs a signature.
  */
 import { hash } from 'node:crypto'
-import { MAX_TOKEN_BYTES, SIGNATURE_BYTES } from './layout.js'
+import { MAX_TOKEN_BYTES, SIGNATURE_BYTES } from './layout.ts'
 
 const BLOCK_BYTES = 64
 const DIGEST_BYTES = 32

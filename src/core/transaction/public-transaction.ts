@@ -1,8 +1,8 @@
 /** What the author of an engine sees of a transaction. `transaction.ts` implements it. */
 
-import type { Lease } from '../execution/engine.js'
-import type { Node } from '../node/node.js'
-import type { EngineStep, EngineStepOutcome, StepAnswer, StepPlan } from './transaction-steps.js'
+import type { Lease } from '../execution/engine.ts'
+import type { Node } from '../node/node.ts'
+import type { EngineStep, EngineStepOutcome, StepAnswer, StepPlan } from './transaction-steps.ts'
 
 /** A kept connection and its transactions. `Executor.begin` makes one. Send one statement at a time, and call `release`. */
 export interface Transaction<L extends Lease, K extends L = L> {

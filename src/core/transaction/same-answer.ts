@@ -1,9 +1,9 @@
 /** The checks of `read/same-answer.ts`, for one statement of a transaction on a replica. */
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext } from '../execution/execution-context.js'
-import type { HeldCommits } from '../latest/held-commits.js'
-import { ClockCheck } from '../read/clock-check.js'
-import type { Transaction } from './transaction.js'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
+import type { HeldCommits } from '../latest/held-commits.ts'
+import { ClockCheck } from '../read/clock-check.ts'
+import type { Transaction } from './transaction.ts'
 
 type Routed = Pick<Transaction<Lease>, 'route' | 'onPrimary'>
 

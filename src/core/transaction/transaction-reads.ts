@@ -1,17 +1,17 @@
 /** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
 
-import { publish } from '../events/events.js'
-import type { FallbackReason, Outcome } from '../events/outcome.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import { type ExecutionContext, needsOf } from '../execution/execution-context.js'
-import type { Node } from '../node/node.js'
-import { noteRead } from '../read/read-on-primary.js'
-import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
-import { optInOf, type ReadFacts } from '../session/request-needs.js'
-import type { Session } from '../session/session.js'
-import { isTokenless } from '../token/history.js'
-import type { Step } from './transaction-steps.js'
+import { publish } from '../events/events.ts'
+import type { FallbackReason, Outcome } from '../events/outcome.ts'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import { type ExecutionContext, needsOf } from '../execution/execution-context.ts'
+import type { Node } from '../node/node.ts'
+import { noteRead } from '../read/read-on-primary.ts'
+import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.ts'
+import { optInOf, type ReadFacts } from '../session/request-needs.ts'
+import type { Session } from '../session/session.ts'
+import { isTokenless } from '../token/history.ts'
+import type { Step } from './transaction-steps.ts'
 
 /** With these reasons a replica should have served. The others are no fallbacks, so no alert counts them. */
 const FALLBACK_OF: Partial<Record<PrimaryReason, FallbackReason>> = { behind: 'behind', 'replica-failed': 'no-replica' }

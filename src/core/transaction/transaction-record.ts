@@ -3,19 +3,19 @@
  * statements. So the position of the commit belongs to every session that took part.
  */
 
-import { waitsWith } from '../commit-wait/commit-wait.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import { type ExecutionContext, policyOf } from '../execution/execution-context.js'
-import { moveKeys, type OpenTransaction } from '../execution/pending-shares.js'
-import { Position } from '../position/position.js'
-import { keepWritten } from '../read/own-values.js'
-import type { KeptValue, KeptWrite } from '../routing/session-cache.js'
-import type { WritePolicy } from '../routing/write-policy.js'
-import type { Session } from '../session/session.js'
-import type { ScopeId } from '../token/scope.js'
-import { type Consequences, OF_READ, OF_WRITE } from '../write/consequences.js'
-import { PendingPuts } from './pending-puts.js'
-import type { StatementFacts, Step } from './transaction-steps.js'
+import { waitsWith } from '../commit-wait/commit-wait.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import { type ExecutionContext, policyOf } from '../execution/execution-context.ts'
+import { moveKeys, type OpenTransaction } from '../execution/pending-shares.ts'
+import { Position } from '../position/position.ts'
+import { keepWritten } from '../read/own-values.ts'
+import type { KeptValue, KeptWrite } from '../routing/session-cache.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+import type { Session } from '../session/session.ts'
+import type { ScopeId } from '../token/scope.ts'
+import { type Consequences, OF_READ, OF_WRITE } from '../write/consequences.ts'
+import { PendingPuts } from './pending-puts.ts'
+import type { StatementFacts, Step } from './transaction-steps.ts'
 
 const NO_SESSIONS: readonly Session[] = []
 

@@ -1,13 +1,13 @@
 /** What a `Transaction` is made from: its connection, and how the ladder has routed it. */
-import type { Outcome } from '../events/outcome.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
-import type { InFlight, Use } from '../execution/in-flight.js'
-import { checkPrimary } from '../execution/node-errors.js'
-import { Reroute } from '../routing/reroute.js'
-import type { Bookmark } from '../session/bookmark.js'
-import type { ScopeId } from '../token/scope.js'
-import type { TransactionLink } from './transaction-steps.js'
+import type { Outcome } from '../events/outcome.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
+import type { InFlight, Use } from '../execution/in-flight.ts'
+import { checkPrimary } from '../execution/node-errors.ts'
+import { Reroute } from '../routing/reroute.ts'
+import type { Bookmark } from '../session/bookmark.ts'
+import type { ScopeId } from '../token/scope.ts'
+import type { TransactionLink } from './transaction-steps.ts'
 
 export interface KeptLease<L extends Lease, K extends L> extends NodeLease<L> {
   readonly kept: K

@@ -1,16 +1,16 @@
 /** What an engine and a `Transaction` tell each other about a kept connection and its statements. */
 
-import type { Outcome } from '../events/outcome.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import type { Lease } from '../execution/engine.js'
-import type { Share } from '../fairness/pool-shares.js'
-import type { Position } from '../position/position.js'
-import type { WritePolicy } from '../routing/write-policy.js'
-import type { Session as PublicSession } from '../session/public-session.js'
-import type { Session } from '../session/session.js'
-import type { TokenlessGuarantee } from '../token/history.js'
-import type { ScopeId } from '../token/scope.js'
-import type { Consequences } from '../write/consequences.js'
+import type { Outcome } from '../events/outcome.ts'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import type { Lease } from '../execution/engine.ts'
+import type { Share } from '../fairness/pool-shares.ts'
+import type { Position } from '../position/position.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+import type { Session as PublicSession } from '../session/public-session.ts'
+import type { Session } from '../session/session.ts'
+import type { TokenlessGuarantee } from '../token/history.ts'
+import type { ScopeId } from '../token/scope.ts'
+import type { Consequences } from '../write/consequences.ts'
 
 /** What a transaction needs to know of an engine's connections. */
 export interface TransactionLink<L extends Lease, K extends L = L> {

@@ -25,33 +25,33 @@
  * move any more is *pinned* to its replica. (A pinned *client* is one that keeps its connection to the primary.)
  */
 
-import type { Callers } from '../commit-wait/callers.js'
-import type { CommitWait } from '../commit-wait/commit-wait.js'
-import type { Outcome } from '../events/outcome.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import { OutcomeUnknownError } from '../execution/errors.js'
-import type { ExecutionContext } from '../execution/execution-context.js'
-import type { FailoverWait } from '../execution/failover-wait.js'
-import type { InFlight, Use } from '../execution/in-flight.js'
-import type { RequestGate } from '../execution/request-gate.js'
-import type { PositionChecks } from '../latest/position-checks.js'
-import type { Node } from '../node/node.js'
-import type { Position } from '../position/position.js'
-import { noteLackingRead } from '../read/read-on-primary.js'
-import { orderBookmarkOf, RequestRead, requestBookmarkOf, requestSourceOf } from '../read/request-order.js'
-import { NotServedError } from '../routing/not-served-error.js'
-import type { KeptValue } from '../routing/session-cache.js'
-import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
-import type { WritePolicy } from '../routing/write-policy.js'
-import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
-import type { LastWrite } from '../session/last-write.js'
-import type { Session } from '../session/session.js'
-import { isTokenless } from '../token/history.js'
-import type { Commits } from '../write/commits.js'
-import type { Transaction as PublicTransaction } from './public-transaction.js'
-import { TransactionReads } from './transaction-reads.js'
-import { TransactionRecord } from './transaction-record.js'
-import type { KeptLease, TransactionRoute } from './transaction-start.js'
+import type { Callers } from '../commit-wait/callers.ts'
+import type { CommitWait } from '../commit-wait/commit-wait.ts'
+import type { Outcome } from '../events/outcome.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import { OutcomeUnknownError } from '../execution/errors.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
+import type { FailoverWait } from '../execution/failover-wait.ts'
+import type { InFlight, Use } from '../execution/in-flight.ts'
+import type { RequestGate } from '../execution/request-gate.ts'
+import type { PositionChecks } from '../latest/position-checks.ts'
+import type { Node } from '../node/node.ts'
+import type { Position } from '../position/position.ts'
+import { noteLackingRead } from '../read/read-on-primary.ts'
+import { orderBookmarkOf, RequestRead, requestBookmarkOf, requestSourceOf } from '../read/request-order.ts'
+import { NotServedError } from '../routing/not-served-error.ts'
+import type { KeptValue } from '../routing/session-cache.ts'
+import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.ts'
+import type { LastWrite } from '../session/last-write.ts'
+import type { Session } from '../session/session.ts'
+import { isTokenless } from '../token/history.ts'
+import type { Commits } from '../write/commits.ts'
+import type { Transaction as PublicTransaction } from './public-transaction.ts'
+import { TransactionReads } from './transaction-reads.ts'
+import { TransactionRecord } from './transaction-record.ts'
+import type { KeptLease, TransactionRoute } from './transaction-start.ts'
 import {
   type StatementFacts,
   type Step,
@@ -60,7 +60,7 @@ import {
   type StepPlan,
   type TransactionLink,
   takesSnapshot,
-} from './transaction-steps.js'
+} from './transaction-steps.ts'
 
 /** The parts of an executor that its transactions use. */
 export interface TransactionContext<L extends Lease> {

@@ -4,14 +4,14 @@
  * standbys that are not in the list of nodes.
  */
 
-import type { Cluster } from '../cluster/cluster.js'
-import type { Monitor } from '../cluster/monitor.js'
-import { publish } from '../events/events.js'
-import type { Position } from '../position/position.js'
-import type { Router } from '../routing/router.js'
-import { NotAppliedError, termsOf, type WritePolicy } from '../routing/write-policy.js'
-import type { LastWrite } from '../session/last-write.js'
-import type { Clock } from '../support/clock.js'
+import type { Cluster } from '../cluster/cluster.ts'
+import type { Monitor } from '../cluster/monitor.ts'
+import { publish } from '../events/events.ts'
+import type { Position } from '../position/position.ts'
+import type { Router } from '../routing/router.ts'
+import { NotAppliedError, termsOf, type WritePolicy } from '../routing/write-policy.ts'
+import type { LastWrite } from '../session/last-write.ts'
+import type { Clock } from '../support/clock.ts'
 
 export interface AcknowledgementContext {
   readonly cluster: Cluster

@@ -1,17 +1,17 @@
 /** Does the work after a commit: the session remembers the write's position, and the caller waits for the write policy. */
 
-import { publish } from '../events/events.js'
-import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext } from '../execution/execution-context.js'
-import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../execution/position-of-writer.js'
-import type { Node } from '../node/node.js'
-import { MAX_OFFSET, Position } from '../position/position.js'
-import type { WritePolicy } from '../routing/write-policy.js'
-import type { LastWrite } from '../session/last-write.js'
-import type { Session } from '../session/session.js'
-import { settleWithin } from '../support/settle-within.js'
-import type { ScopeId } from '../token/scope.js'
-import { acknowledge, isReportedAsFailed, throwUnreached } from './acknowledgement.js'
+import { publish } from '../events/events.ts'
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
+import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../execution/position-of-writer.ts'
+import type { Node } from '../node/node.ts'
+import { MAX_OFFSET, Position } from '../position/position.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+import type { LastWrite } from '../session/last-write.ts'
+import type { Session } from '../session/session.ts'
+import { settleWithin } from '../support/settle-within.ts'
+import type { ScopeId } from '../token/scope.ts'
+import { acknowledge, isReportedAsFailed, throwUnreached } from './acknowledgement.ts'
 
 /** How a commit was sent, and whether the server acknowledged it. */
 export interface SentCommit {

@@ -1,8 +1,8 @@
 /** The result of a statement that was sent to the primary, also if the server's answer was lost. */
 
-import type { Lease } from '../execution/engine.js'
-import type { OutcomeUnknownError } from '../execution/errors.js'
-import type { Position } from '../position/position.js'
+import type { Lease } from '../execution/engine.ts'
+import type { OutcomeUnknownError } from '../execution/errors.ts'
+import type { Position } from '../position/position.ts'
 
 /** The server's response to a statement, which may be incomplete. */
 export interface Sent<R> {

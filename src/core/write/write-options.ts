@@ -1,16 +1,16 @@
 /** What an engine tells the core about a statement on the primary, and what it hears back while the statement runs. */
 
-import type { FallbackReason, Outcome } from '../events/outcome.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import type { Lease } from '../execution/engine.js'
-import type { NodeLease } from '../execution/execution-context.js'
-import type { Share } from '../fairness/pool-shares.js'
-import type { OwnValue } from '../read/own-values.js'
-import type { WritePolicy } from '../routing/write-policy.js'
-import type { Bookmark } from '../session/bookmark.js'
-import type { ReadNeeds } from '../session/request-needs.js'
-import type { ScopeId } from '../token/scope.js'
-import type { Consequences } from './consequences.js'
+import type { FallbackReason, Outcome } from '../events/outcome.ts'
+import type { PrimaryReason } from '../events/primary-reason.ts'
+import type { Lease } from '../execution/engine.ts'
+import type { NodeLease } from '../execution/execution-context.ts'
+import type { Share } from '../fairness/pool-shares.ts'
+import type { OwnValue } from '../read/own-values.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+import type { Bookmark } from '../session/bookmark.ts'
+import type { ReadNeeds } from '../session/request-needs.ts'
+import type { ScopeId } from '../token/scope.ts'
+import type { Consequences } from './consequences.ts'
 
 export interface WriteOptions<R, L extends Lease = Lease> {
   /**

@@ -1,11 +1,11 @@
 import { inspect } from 'node:util'
 import mysql from 'mysql2'
 import { expect, test } from 'vitest'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { nodeSpecs, type TidemarkConfig } from './config.js'
-import { TidemarkImpl } from './database.js'
-import { checkedDriver } from './driver/driver.js'
-import { asDriver } from './pool/as-driver.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { nodeSpecs, type TidemarkConfig } from './config.ts'
+import { TidemarkImpl } from './database.ts'
+import { checkedDriver } from './driver/driver.ts'
+import { asDriver } from './pool/as-driver.ts'
 
 const specsOf = (config: TidemarkConfig) => nodeSpecs(config, mysql)
 

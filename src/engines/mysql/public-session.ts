@@ -1,9 +1,9 @@
 /** What an application sees of a session on MySQL. `session.ts` implements it. */
 
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
-import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.js'
-import type { CachedValue, SqlSession } from '../sql/public-session.js'
-import type { Result } from './driver/request.js'
+import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.ts'
+import type { CachedValue, SqlSession } from '../sql/public-session.ts'
+import type { Result } from './driver/request.ts'
 
 /** An open transaction. All its statements run on one connection. */
 export interface Transaction {

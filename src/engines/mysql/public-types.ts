@@ -1,10 +1,10 @@
 /** The members of the database object that have the driver's types. */
 
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
-import type { NodeStatus as CoreStatus } from '../../core/database/node-status.js'
-import type { QueryOptions } from '../sql/options/session-options.js'
-import type { SqlBackground } from '../sql/public-database.js'
-import type { Result } from './driver/request.js'
+import type { NodeStatus as CoreStatus } from '../../core/database/node-status.ts'
+import type { QueryOptions } from '../sql/options/session-options.ts'
+import type { SqlBackground } from '../sql/public-database.ts'
+import type { Result } from './driver/request.ts'
 
 /** Reads and writes without any guarantee. */
 export interface Eventual {

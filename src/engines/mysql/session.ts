@@ -1,12 +1,12 @@
 /** Sessions on MySQL, with their queries and transactions. */
 
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
-import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.js'
-import { RolledBackError, SqlSessionImpl } from '../sql/session.js'
-import { errnoOf } from './driver/driver-errors.js'
-import { type Request, type Result, requestOf } from './driver/request.js'
-import type { MysqlTypes } from './mysql-types.js'
-import type { MysqlSession, Transaction } from './public-session.js'
+import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.ts'
+import { RolledBackError, SqlSessionImpl } from '../sql/session.ts'
+import { errnoOf } from './driver/driver-errors.ts'
+import { type Request, type Result, requestOf } from './driver/request.ts'
+import type { MysqlTypes } from './mysql-types.ts'
+import type { MysqlSession, Transaction } from './public-session.ts'
 
 export interface MysqlSessionTypes extends MysqlTypes {
   readonly pool: Pool

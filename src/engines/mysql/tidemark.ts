@@ -1,13 +1,13 @@
 /** `tidemark()`, and what an application sees of the object that it resolves to. `database.ts` has the inside. */
 
 import type { Pool } from 'mysql2'
-import type { SqlTidemark } from '../sql/public-database.js'
-import { whenStarted } from '../sql/when-started.js'
-import type { NodeAddress, TidemarkConfig } from './config.js'
-import { TidemarkImpl } from './database.js'
-import { loadDriver } from './driver/driver.js'
-import type { MysqlSession } from './public-session.js'
-import type { Eventual, NodeStatus } from './public-types.js'
+import type { SqlTidemark } from '../sql/public-database.ts'
+import { whenStarted } from '../sql/when-started.ts'
+import type { NodeAddress, TidemarkConfig } from './config.ts'
+import { TidemarkImpl } from './database.ts'
+import { loadDriver } from './driver/driver.ts'
+import type { MysqlSession } from './public-session.ts'
+import type { Eventual, NodeStatus } from './public-types.ts'
 
 interface Types {
   readonly pool: Pool

@@ -3,8 +3,8 @@
  * other clients, such as `ssl-mode=REQUIRED`, and connects in plain text.
  */
 import type { PoolOptions, SslOptions } from 'mysql2'
-import { isObject } from '../../core/support/describe-value.js'
-import { ConfigurationError } from '../../core/support/errors.js'
+import { isObject } from '../../core/support/describe-value.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
 
 const ABOUT_TLS = /ssl|tls|encrypt|(?<!in)secure|certificate|verify|rejectUnauthorized/i
 const TLS_SCHEME = /^(?:(?:mysql2?|mariadb)s|[^:]*(?:ssl|tls)[^:]*):\/\//i

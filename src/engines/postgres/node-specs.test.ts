@@ -1,8 +1,8 @@
 import { createRequire } from 'node:module'
 import pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { TidemarkConfig } from './config.js'
-import { joiningSpec, nodeSpecs } from './node-specs.js'
+import type { TidemarkConfig } from './config.ts'
+import { joiningSpec, nodeSpecs } from './node-specs.ts'
 
 // No test here opens a connection.
 

@@ -1,7 +1,7 @@
 /** Tells somebody who gives `tidemark()` the options of `new pg.Pool()` where they belong. */
 import type pg from 'pg'
-import { isObject } from '../../core/support/describe-value.js'
-import { ConfigurationError } from '../../core/support/errors.js'
+import { isObject } from '../../core/support/describe-value.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
 
 const OF_ADDRESS: readonly (keyof pg.PoolConfig)[] = ['connectionString', 'host', 'port', 'database', 'user', 'password']
 const OF_POOL: readonly (keyof pg.PoolConfig)[] = [

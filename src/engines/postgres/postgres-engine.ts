@@ -1,19 +1,19 @@
 /** The functions by which `src/core`, the part of Tidemark for any kind of database, uses PostgreSQL. */
 
-import type { Engine } from '../../core/execution/engine.js'
-import { LogUnavailable } from '../../core/execution/log-part.js'
-import type { Clock } from '../../core/support/clock.js'
-import { connectLimitOf } from '../sql/config.js'
-import type { PostgresNodeSpec, TidemarkConfig } from './config.js'
-import { authorityOf } from './connections/authority.js'
-import { ENTRY_BOARD } from './connections/entry-board.js'
-import { isTurnedAway } from './connections/identify/pooler.js'
-import { TableLog } from './connections/internal/table-log.js'
-import { readTimelineHistory } from './connections/internal/timeline-history.js'
-import { PostgresNode } from './connections/postgres-node.js'
-import type { Driver } from './driver/driver.js'
-import { isFull, isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
-import { timelineIdOf } from './server/decisions.js'
+import type { Engine } from '../../core/execution/engine.ts'
+import { LogUnavailable } from '../../core/execution/log-part.ts'
+import type { Clock } from '../../core/support/clock.ts'
+import { connectLimitOf } from '../sql/config.ts'
+import type { PostgresNodeSpec, TidemarkConfig } from './config.ts'
+import { authorityOf } from './connections/authority.ts'
+import { ENTRY_BOARD } from './connections/entry-board.ts'
+import { isTurnedAway } from './connections/identify/pooler.ts'
+import { TableLog } from './connections/internal/table-log.ts'
+import { readTimelineHistory } from './connections/internal/timeline-history.ts'
+import { PostgresNode } from './connections/postgres-node.ts'
+import type { Driver } from './driver/driver.ts'
+import { isFull, isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.ts'
+import { timelineIdOf } from './server/decisions.ts'
 
 /**
  * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline

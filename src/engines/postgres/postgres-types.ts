@@ -1,11 +1,11 @@
 /** PostgreSQL's types for the classes of `engines/sql`. */
 import type pg from 'pg'
-import type { SqlTypes } from '../sql/statement/sql-types.js'
-import type { PostgresNodeSpec } from './config.js'
-import type { Lease } from './connections/application/lease.js'
-import type { PostgresNode } from './connections/postgres-node.js'
-import type { QueryInput } from './driver/driver.js'
-import type { Classified } from './statement/classified.js'
+import type { SqlTypes } from '../sql/statement/sql-types.ts'
+import type { PostgresNodeSpec } from './config.ts'
+import type { Lease } from './connections/application/lease.ts'
+import type { PostgresNode } from './connections/postgres-node.ts'
+import type { QueryInput } from './driver/driver.ts'
+import type { Classified } from './statement/classified.ts'
 
 export interface PostgresTypes extends SqlTypes {
   readonly input: QueryInput

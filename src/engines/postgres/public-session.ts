@@ -1,9 +1,9 @@
 /** What an application sees of a session on PostgreSQL. `session.ts` implements it. */
 
 import type pg from 'pg'
-import type { QueryOptions, StepOptions } from '../sql/options/session-options.js'
-import type { CachedValue, SqlSession } from '../sql/public-session.js'
-import type { QueryInput } from './driver/driver.js'
+import type { QueryOptions, StepOptions } from '../sql/options/session-options.ts'
+import type { CachedValue, SqlSession } from '../sql/public-session.ts'
+import type { QueryInput } from './driver/driver.ts'
 
 /** An open transaction. All its statements run on one connection. */
 export interface Transaction {

@@ -1,10 +1,10 @@
 /** The members of the database object that have the driver's types. */
 
 import type pg from 'pg'
-import type { QueryOptions } from '../sql/options/session-options.js'
-import type { SqlBackground } from '../sql/public-database.js'
-import type { QueryInput } from './driver/driver.js'
-import type { RoutedPool } from './pool/routed-pool.js'
+import type { QueryOptions } from '../sql/options/session-options.ts'
+import type { SqlBackground } from '../sql/public-database.ts'
+import type { QueryInput } from './driver/driver.ts'
+import type { RoutedPool } from './pool/routed-pool.ts'
 
 /** Reads and writes without any guarantee. */
 export interface Eventual {

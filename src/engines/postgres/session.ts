@@ -1,11 +1,11 @@
 /** Sessions on PostgreSQL, with their queries and transactions. */
 
 import type pg from 'pg'
-import type { QueryOptions, TransactionOptions } from '../sql/options/session-options.js'
-import { SqlSessionImpl } from '../sql/session.js'
-import type { QueryInput } from './driver/driver.js'
-import type { PostgresTypes } from './postgres-types.js'
-import type { PostgresSession, Transaction } from './public-session.js'
+import type { QueryOptions, TransactionOptions } from '../sql/options/session-options.ts'
+import { SqlSessionImpl } from '../sql/session.ts'
+import type { QueryInput } from './driver/driver.ts'
+import type { PostgresTypes } from './postgres-types.ts'
+import type { PostgresSession, Transaction } from './public-session.ts'
 
 export interface PostgresSessionTypes extends PostgresTypes {
   readonly pool: pg.Pool

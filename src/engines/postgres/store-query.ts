@@ -1,14 +1,14 @@
 /** Runs the statements for Tidemark's own tables: the tables of a token store, and the table for regions. */
-import type { Database } from '../../core/database/database.js'
-import type { NodeLease } from '../../core/execution/execution-context.js'
-import { onPrimaryForStore } from '../sql/tables/store-connection.js'
-import type { PostgresNodeSpec } from './config.js'
-import type { Lease } from './connections/application/lease.js'
-import type { PostgresNode } from './connections/postgres-node.js'
-import { OWN_TYPES } from './driver/driver.js'
-import type { Statements } from './send/statements.js'
-import { offerMonitorUser } from './tables/monitor-first.js'
-import type { PrimaryQuery } from './tables/postgres-token-store.js'
+import type { Database } from '../../core/database/database.ts'
+import type { NodeLease } from '../../core/execution/execution-context.ts'
+import { onPrimaryForStore } from '../sql/tables/store-connection.ts'
+import type { PostgresNodeSpec } from './config.ts'
+import type { Lease } from './connections/application/lease.ts'
+import type { PostgresNode } from './connections/postgres-node.ts'
+import { OWN_TYPES } from './driver/driver.ts'
+import type { Statements } from './send/statements.ts'
+import { offerMonitorUser } from './tables/monitor-first.ts'
+import type { PrimaryQuery } from './tables/postgres-token-store.ts'
 
 /** The names of the prepared statements, by text. All tables share connections, so a name must mean the same for all. */
 const NAMES = new Map<string, string>()

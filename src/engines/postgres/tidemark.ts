@@ -1,14 +1,14 @@
 /** `tidemark()`, and what an application sees of the object that it resolves to. `database.ts` has the inside. */
 
 import type pg from 'pg'
-import type { SqlTidemark } from '../sql/public-database.js'
-import { whenStarted } from '../sql/when-started.js'
-import type { NodeAddress, TidemarkConfig } from './config.js'
-import { TidemarkImpl } from './database.js'
-import { loadDriver } from './driver/driver.js'
-import type { PostgresSession } from './public-session.js'
-import type { Eventual } from './public-types.js'
-import type { NodeStatus } from './server/status.js'
+import type { SqlTidemark } from '../sql/public-database.ts'
+import { whenStarted } from '../sql/when-started.ts'
+import type { NodeAddress, TidemarkConfig } from './config.ts'
+import { TidemarkImpl } from './database.ts'
+import { loadDriver } from './driver/driver.ts'
+import type { PostgresSession } from './public-session.ts'
+import type { Eventual } from './public-types.ts'
+import type { NodeStatus } from './server/status.ts'
 
 interface Types {
   readonly pool: pg.Pool

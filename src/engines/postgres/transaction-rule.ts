@@ -14,7 +14,7 @@
  *
  * A move drops the transaction's table locks.
  */
-import type { Classified } from './statement/classified.js'
+import type { Classified } from './statement/classified.ts'
 
 /** Whether a statement may leave more in its transaction than table locks and the local settings in `Statement.sets`. */
 export function pinsTransaction({ statement, onlyReads, leaves }: Classified): boolean {

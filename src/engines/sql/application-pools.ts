@@ -1,15 +1,15 @@
 /** Makes the pools that an application gets, and decides in which scope each of them runs a statement. */
 
-import type { Scope } from '../../core/execution/execution-context.js'
-import type { Guarantee } from '../../core/token/history.js'
-import { isTokenless } from '../../core/token/history.js'
-import type { Assembly } from './assemble.js'
-import type { CurrentScope } from './current-scope.js'
-import type { DatabaseTypes, PoolKind, PoolParts } from './dialect.js'
-import type { PoolSide } from './options/query-options.js'
-import type { NodeOf } from './statement/sql-types.js'
-import { KINDS, type TwoPools } from './two-pools.js'
-import { WriteGuard } from './writes-without-session.js'
+import type { Scope } from '../../core/execution/execution-context.ts'
+import type { Guarantee } from '../../core/token/history.ts'
+import { isTokenless } from '../../core/token/history.ts'
+import type { Assembly } from './assemble.ts'
+import type { CurrentScope } from './current-scope.ts'
+import type { DatabaseTypes, PoolKind, PoolParts } from './dialect.ts'
+import type { PoolSide } from './options/query-options.ts'
+import type { NodeOf } from './statement/sql-types.ts'
+import { KINDS, type TwoPools } from './two-pools.ts'
+import { WriteGuard } from './writes-without-session.ts'
 
 type OwnPoolParts = Pick<PoolParts<never, never>, 'scope'> &
   Partial<Pick<PoolParts<never, never>, 'announce' | 'onEnd' | 'work'>> &

@@ -1,14 +1,14 @@
 /** Builds the parts of a database that `close()` ends. A reopening builds them again. */
 
-import { Database } from '../../core/database/database.js'
-import type { TokenCodec } from '../../core/token/codec.js'
-import type { SqlConfig } from './config.js'
-import { idleAfterMsFor } from './connections/idle-after.js'
-import type { CurrentScope } from './current-scope.js'
-import { guaranteeOf } from './default-guarantee.js'
-import type { Core, DatabaseTypes, EngineHost, SqlDialect, StatementsOf } from './dialect.js'
-import { dryRunRemedies } from './dry-run-remedies.js'
-import { Opening } from './send/opening.js'
+import { Database } from '../../core/database/database.ts'
+import type { TokenCodec } from '../../core/token/codec.ts'
+import type { SqlConfig } from './config.ts'
+import { idleAfterMsFor } from './connections/idle-after.ts'
+import type { CurrentScope } from './current-scope.ts'
+import { guaranteeOf } from './default-guarantee.ts'
+import type { Core, DatabaseTypes, EngineHost, SqlDialect, StatementsOf } from './dialect.ts'
+import { dryRunRemedies } from './dry-run-remedies.ts'
+import { Opening } from './send/opening.ts'
 
 export interface Assembly<T extends DatabaseTypes> {
   /** With the default guarantee filled in. */

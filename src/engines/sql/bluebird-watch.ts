@@ -3,8 +3,8 @@
  * in the asynchronous context of the request that scheduled the queue. A statement then belongs to a stranger's session, and
  * the pool cannot detect that.
  */
-import type { OperatorLog } from '../../core/events/operator-log.js'
-import { loadedModules } from '../../core/support/loaded-modules.js'
+import type { OperatorLog } from '../../core/events/operator-log.ts'
+import { loadedModules } from '../../core/support/loaded-modules.ts'
 
 const MAIN_FILE = /[\\/]bluebird[\\/]js[\\/](?:release|main)[\\/]bluebird\.js$/
 /** Modules may be loaded at any time, but a search takes about a millisecond. So the gap between searches doubles up to this. */

@@ -1,9 +1,9 @@
 /** What a canary needs of one opening of a database. */
 
-import type { Node } from '../../core/node/node.js'
-import type { Assembly } from './assemble.js'
-import type { DatabaseTypes } from './dialect.js'
-import type { CanaryHost } from './tables/canary.js'
+import type { Node } from '../../core/node/node.ts'
+import type { Assembly } from './assemble.ts'
+import type { DatabaseTypes } from './dialect.ts'
+import type { CanaryHost } from './tables/canary.ts'
 
 export function canaryHost<T extends DatabaseTypes>(
   { database, dialect }: Assembly<T>,

@@ -1,9 +1,9 @@
 /** The configuration that all SQL engines share: its options and their checks. */
-import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
-import { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.js'
-import { ANYTHING, having, NAME, object, oneOf } from '../../core/support/kinds.js'
-import type { Kind, Kinds } from '../../core/support/options.js'
-import type { WritesWithoutSession } from './writes-without-session.js'
+import type { ConnectLimit } from '../../core/cluster/connect-deadlines.ts'
+import { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.ts'
+import { ANYTHING, having, NAME, object, oneOf } from '../../core/support/kinds.ts'
+import type { Kind, Kinds } from '../../core/support/options.ts'
+import type { WritesWithoutSession } from './writes-without-session.ts'
 
 /** One server, or one address that leads to several. */
 export interface SqlNodeOptions<PoolConfig, Pool> {

@@ -2,8 +2,8 @@
  * A program that chooses no mode gets `latest`, the only guarantee that is right for every client and every writer. No other option
  * chooses a guarantee, and writing `latest` out changes nothing.
  */
-import type { DatabaseConfig } from '../../core/database/database-config.js'
-import type { Guarantee } from '../../core/token/history.js'
+import type { DatabaseConfig } from '../../core/database/database-config.ts'
+import type { Guarantee } from '../../core/token/history.ts'
 
 type ModeOptions = Pick<DatabaseConfig, 'guarantee' | 'secret'> & { readonly store?: unknown }
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { ADVICE } from '../../core/dry-run/advice.js'
-import type { PrimaryReason } from '../../core/events/primary-reason.js'
-import { dryRunRemedies } from './dry-run-remedies.js'
+import { ADVICE } from '../../core/dry-run/advice.ts'
+import type { PrimaryReason } from '../../core/events/primary-reason.ts'
+import { dryRunRemedies } from './dry-run-remedies.ts'
 
 test.each([
   { defersBegin: false, hasStore: false },

@@ -1,6 +1,6 @@
 /** An authority that is a function of the application. */
-import type { Authority, ChosenServer } from '../../core/cluster/authority.js'
-import { describeValue } from '../../core/support/describe-value.js'
+import type { Authority, ChosenServer } from '../../core/cluster/authority.ts'
+import { describeValue } from '../../core/support/describe-value.ts'
 
 /** `findPrimary` resolves to the name of the node that is the primary. */
 export function functionAuthority(findPrimary: (signal: AbortSignal) => Promise<string | undefined>): Authority {

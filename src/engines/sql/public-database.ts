@@ -1,15 +1,15 @@
 /** What an application sees of the object that `tidemark()` returns, on any SQL engine. `database.ts` implements it. */
 
-import type { AuthorityStatus } from '../../core/cluster/authority.js'
-import type { Audience } from '../../core/database/audience.js'
-import type { ExplainOptions } from '../../core/database/explain-next-read.js'
-import type { FrequentWrite, PrimaryStatement } from '../../core/events/primary-statements.js'
-import type { Stats } from '../../core/events/stats.js'
-import type { Explanation } from '../../core/routing/explain.js'
-import type { SessionOptions, Tokens } from '../../core/session/session.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { RoutingOptions } from './options/routing-options.js'
-import type { Canary, CanaryOptions } from './tables/canary.js'
+import type { AuthorityStatus } from '../../core/cluster/authority.ts'
+import type { Audience } from '../../core/database/audience.ts'
+import type { ExplainOptions } from '../../core/database/explain-next-read.ts'
+import type { FrequentWrite, PrimaryStatement } from '../../core/events/primary-statements.ts'
+import type { Stats } from '../../core/events/stats.ts'
+import type { Explanation } from '../../core/routing/explain.ts'
+import type { SessionOptions, Tokens } from '../../core/session/session.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { RoutingOptions } from './options/routing-options.ts'
+import type { Canary, CanaryOptions } from './tables/canary.ts'
 
 /**
  * Work that belongs to no session on purpose, so its writes are not logged. No token covers them. Its reads see every

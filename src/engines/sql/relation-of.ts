@@ -1,6 +1,6 @@
 /** Whether two database objects of one process lead to the same servers. See `http/frameworks/two-databases.ts`. */
 
-import type { Node } from '../../core/node/node.js'
+import type { Node } from '../../core/node/node.ts'
 
 export type Relation = 'same-database' | 'same-cluster' | 'other-cluster' | 'unknown'
 

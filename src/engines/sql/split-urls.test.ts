@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: the texts are unexpanded variables
 import { expect, test } from 'vitest'
-import { splitList } from './split-urls.js'
+import { splitList } from './split-urls.ts'
 
 test.each(['["postgres://a/x","postgres://b/x"]', "[ 'postgres://a/x' ]", '[postgres://a/x]', '[]'])(
   '%s is refused as an array',

@@ -2,7 +2,7 @@
  * Finds the connection strings in a text from an environment variable or a command line. Only the driver reads each
  * string. No error quotes the text, since it may hold a password.
  */
-import { ConfigurationError } from '../../core/support/errors.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
 
 /** Separators count only in front of a scheme. Elsewhere they may belong to a password, or to a list of hosts. */
 const BETWEEN_URLS = /(?<![\s,;])[\s,;]+(?=[a-z][\w+.-]*:\/\/|socket:\/)/i

@@ -6,16 +6,16 @@
  * Nothing here takes effect before one of them is used, so other programs keep their connections.
  */
 
-import type { Cluster } from '../../core/cluster/cluster.js'
-import { READ_POOL } from '../../core/fairness/pool-shares.js'
-import type { Node } from '../../core/node/node.js'
-import { withoutServerSuffix } from './connections/separate-pools.js'
-import type { PoolKind } from './dialect.js'
-import type { SqlNodeSpec } from './node-specs.js'
-import type { PoolSide } from './options/query-options.js'
-import { sideOfNode } from './options/side-of-node.js'
-import { OpenWork } from './send/open-work.js'
-import { refuseGivenPools } from './send/refusals.js'
+import type { Cluster } from '../../core/cluster/cluster.ts'
+import { READ_POOL } from '../../core/fairness/pool-shares.ts'
+import type { Node } from '../../core/node/node.ts'
+import { withoutServerSuffix } from './connections/separate-pools.ts'
+import type { PoolKind } from './dialect.ts'
+import type { SqlNodeSpec } from './node-specs.ts'
+import type { PoolSide } from './options/query-options.ts'
+import { sideOfNode } from './options/side-of-node.ts'
+import { OpenWork } from './send/open-work.ts'
+import { refuseGivenPools } from './send/refusals.ts'
 
 export const KINDS: Readonly<Record<PoolSide, PoolKind>> = Object.freeze({
   primary: { side: 'primary', share: 'write' },

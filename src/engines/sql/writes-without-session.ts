@@ -3,10 +3,10 @@
  * so its author's next read may miss it. A WebSocket handler, a listener or a library that loses the asynchronous context
  * causes that, and nothing else would show it.
  */
-import type { OperatorLog } from '../../core/events/operator-log.js'
-import { TidemarkError } from '../../core/support/errors.js'
-import { RecentMap } from '../../core/support/recent-map.js'
-import type { SqlStatement } from './statement/classified.js'
+import type { OperatorLog } from '../../core/events/operator-log.ts'
+import { TidemarkError } from '../../core/support/errors.ts'
+import { RecentMap } from '../../core/support/recent-map.ts'
+import type { SqlStatement } from './statement/classified.ts'
 
 /** What happens to a write that belongs to no session. */
 export type WritesWithoutSession = 'warn' | 'error' | 'allow'

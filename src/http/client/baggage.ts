@@ -6,13 +6,13 @@
  */
 
 import type { BaggageEntry } from '@opentelemetry/api'
-import type { Session } from '../../core/session/public-session.js'
-import type { Session as SessionImpl } from '../../core/session/session.js'
-import { checkDatabase } from '../../core/support/check-database.js'
-import { requirePeer } from '../../core/support/require-peer.js'
-import { isTokenText, listItems, TOKEN_HEADER } from '../protocol/carrier.js'
-import { applyExpiredNote, EXPIRED_HEADER, expiredNoteFor, type NotedTokens } from '../protocol/expired-note.js'
-import { checkHeader } from '../protocol/origins.js'
+import type { Session } from '../../core/session/public-session.ts'
+import type { Session as SessionImpl } from '../../core/session/session.ts'
+import { checkDatabase } from '../../core/support/check-database.ts'
+import { requirePeer } from '../../core/support/require-peer.ts'
+import { isTokenText, listItems, TOKEN_HEADER } from '../protocol/carrier.ts'
+import { applyExpiredNote, EXPIRED_HEADER, expiredNoteFor, type NotedTokens } from '../protocol/expired-note.ts'
+import { checkHeader } from '../protocol/origins.ts'
 
 export interface BaggageOptions {
   /**

@@ -1,14 +1,14 @@
 /** Carries tokens from one service to another and back, for the current session. */
 
-import type { Session } from '../../core/session/public-session.js'
-import type { Session as SessionImpl } from '../../core/session/session.js'
-import { checkDatabase } from '../../core/support/check-database.js'
-import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
-import { listItems, TOKEN_HEADER } from '../protocol/carrier.js'
-import { EXPIRED_HEADER, expiredNoteFor } from '../protocol/expired-note.js'
-import { checkHeader, checkOrigins } from '../protocol/origins.js'
-import { mayWrite } from '../request/request-facts.js'
-import { followRedirects, type SendRequest } from './follow-redirects.js'
+import type { Session } from '../../core/session/public-session.ts'
+import type { Session as SessionImpl } from '../../core/session/session.ts'
+import { checkDatabase } from '../../core/support/check-database.ts'
+import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.ts'
+import { listItems, TOKEN_HEADER } from '../protocol/carrier.ts'
+import { EXPIRED_HEADER, expiredNoteFor } from '../protocol/expired-note.ts'
+import { checkHeader, checkOrigins } from '../protocol/origins.ts'
+import { mayWrite } from '../request/request-facts.ts'
+import { followRedirects, type SendRequest } from './follow-redirects.ts'
 
 export interface ServicesOptions {
   /**

@@ -1,5 +1,5 @@
 /** The set of tokens that a client holds. This file uses no Node module, because browsers load it. */
-import type { TokenContent } from '../../core/token/layout.js'
+import type { TokenContent } from '../../core/token/layout.ts'
 import {
   isIncluded,
   isMark,
@@ -11,7 +11,7 @@ import {
   sameAudience,
   tokenName,
   UNCERTAIN_PREFIX,
-} from '../protocol/carrier.js'
+} from '../protocol/carrier.ts'
 
 /** The part of the Web Storage API that is used here. `localStorage` has it. */
 export interface TokenStorage {

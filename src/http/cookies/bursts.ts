@@ -25,14 +25,14 @@
  * cookies of a browser that is not recognised expire (`expired-cookies.ts`).
  */
 import { hash } from 'node:crypto'
-import { MAX_OFFSET, Position } from '../../core/position/position.js'
-import type { Session } from '../../core/session/session.js'
-import { RecentMap } from '../../core/support/recent-map.js'
-import { allWrites, EMPTY_HISTORY } from '../../core/token/history.js'
-import { placeholdersFor } from '../../core/token/overflow.js'
-import { isIncluded, readToken, sameAudience } from '../protocol/carrier.js'
-import type { HeaderReader } from '../protocol/headers.js'
-import { TOKEN_COOKIE_SECONDS, type TokenCookies } from './cookies.js'
+import { MAX_OFFSET, Position } from '../../core/position/position.ts'
+import type { Session } from '../../core/session/session.ts'
+import { RecentMap } from '../../core/support/recent-map.ts'
+import { allWrites, EMPTY_HISTORY } from '../../core/token/history.ts'
+import { placeholdersFor } from '../../core/token/overflow.ts'
+import { isIncluded, readToken, sameAudience } from '../protocol/carrier.ts'
+import type { HeaderReader } from '../protocol/headers.ts'
+import { TOKEN_COOKIE_SECONDS, type TokenCookies } from './cookies.ts'
 
 /** A token cookie has about 100 bytes, so 16 processes stay below nginx's 8 kB. */
 export const MAX_CONCURRENT_TOKENS = 4

@@ -1,10 +1,10 @@
 /** Cookies that carry tokens. */
 
-import { describeValue } from '../../core/support/describe-value.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { ANYTHING, FLAG, oneOf } from '../../core/support/kinds.js'
-import { checkOptions, type Kinds } from '../../core/support/options.js'
-import { tokenName } from '../protocol/carrier.js'
+import { describeValue } from '../../core/support/describe-value.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { ANYTHING, FLAG, oneOf } from '../../core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../../core/support/options.ts'
+import { tokenName } from '../protocol/carrier.ts'
 
 export interface CookieOptions {
   /**

@@ -47,12 +47,12 @@
  *   younger than {@link TRANSIT_MS}, or its response took longer than {@link ARRIVAL_MS}.
  * - A concurrent response of 0.5.0 removed the fallback, and 0.5.0 serves the read.
  */
-import type { Session } from '../../core/session/session.js'
-import { readToken, sameAudience } from '../protocol/carrier.js'
-import { hasEmptyTokenFor } from './bursts.js'
-import { TOKEN_COOKIE_SECONDS } from './cookies.js'
-import { fallbackCookie, type Last, type LastingCookies } from './lasting-cookies.js'
-import { TRANSIT_MS } from './stamps.js'
+import type { Session } from '../../core/session/session.ts'
+import { readToken, sameAudience } from '../protocol/carrier.ts'
+import { hasEmptyTokenFor } from './bursts.ts'
+import { TOKEN_COOKIE_SECONDS } from './cookies.ts'
+import { fallbackCookie, type Last, type LastingCookies } from './lasting-cookies.ts'
+import { TRANSIT_MS } from './stamps.ts'
 
 /** A cookie that has expired is at least this old. The margin allows for a clock that is adjusted. */
 const EXPIRED_MS = TOKEN_COOKIE_SECONDS * 1_000 - 15_000

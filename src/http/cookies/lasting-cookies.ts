@@ -9,13 +9,13 @@
  * - `seen-<key>` is set only by 0.6.0. It repeats the stamp of `last`, with a token that includes all earlier ones.
  */
 import { hash } from 'node:crypto'
-import type { Session } from '../../core/session/session.js'
-import type { TokenCodec } from '../../core/token/codec.js'
-import { isUnsignedMarker, UNSIGNED_OVERFLOW } from '../../core/token/cookie-value.js'
-import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../core/token/history.js'
-import { readToken, TOKEN_PATTERN, tokenName } from '../protocol/carrier.js'
-import type { Cookie } from './cookies.js'
-import { parseStamp, type Stamp } from './stamps.js'
+import type { Session } from '../../core/session/session.ts'
+import type { TokenCodec } from '../../core/token/codec.ts'
+import { isUnsignedMarker, UNSIGNED_OVERFLOW } from '../../core/token/cookie-value.ts'
+import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../core/token/history.ts'
+import { readToken, TOKEN_PATTERN, tokenName } from '../protocol/carrier.ts'
+import type { Cookie } from './cookies.ts'
+import { parseStamp, type Stamp } from './stamps.ts'
 
 /** How many other databases or retired secrets may keep lasting cookies under our cookie name. */
 const MAX_OTHER_KEYS = 3

@@ -5,8 +5,8 @@
  * the old login replaces a change or a logout for good. The request's token is not enough, because another request or an
  * administrator may have made the change. So these reads run on the primary, with any method and guarantee.
  */
-import { COMMITTED } from '../../core/routing/write-policy.js'
-import type { HttpDatabase, RequestSession } from '../exchange.js'
+import { COMMITTED } from '../../core/routing/write-policy.ts'
+import type { HttpDatabase, RequestSession } from '../exchange.ts'
 
 export type Done = (error?: unknown) => void
 

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { workKindDetector } from './next-server.js'
+import { workKindDetector } from './next-server.ts'
 
 /** An application with the one module of Next.js that Tidemark loads. The test runner stands for a process manager's wrapper. */
 function application(type: string): string {

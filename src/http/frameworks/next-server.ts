@@ -1,9 +1,9 @@
 /** What `tidemark/next` must know of the server of Next.js. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { requirePeer } from '../../core/support/require-peer.js'
-import { setImmediate } from '../../core/support/timers.js'
-import { noteEnd } from './node-headers.js'
+import { requirePeer } from '../../core/support/require-peer.ts'
+import { setImmediate } from '../../core/support/timers.ts'
+import { noteEnd } from './node-headers.ts'
 
 /** The module in which Next.js 15 and 16 keep the kind of the present work. It is never bundled, so there is one copy. */
 const WORK_UNITS = 'next/dist/server/app-render/work-unit-async-storage.external.js'

@@ -2,8 +2,8 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
-import { CALLBACK } from '../../core/support/kinds.js'
-import type { Kind } from '../../core/support/options.js'
+import { CALLBACK } from '../../core/support/kinds.ts'
+import type { Kind } from '../../core/support/options.ts'
 import {
   type ExchangeOptions,
   type HttpDatabase,
@@ -11,13 +11,13 @@ import {
   mountExchange,
   type RequestSession,
   type UserId,
-} from '../exchange.js'
-import type { HeaderReader } from '../protocol/headers.js'
-import { mayWrite } from '../request/request-facts.js'
-import { visitorAddress } from '../request/visitor-address.js'
-import { holdResponse } from './hold-response.js'
-import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, requestHeadersOf } from './node-headers.js'
-import { findExchange, keepSession, mountAgain, type UserOf } from './request-session.js'
+} from '../exchange.ts'
+import type { HeaderReader } from '../protocol/headers.ts'
+import { mayWrite } from '../request/request-facts.ts'
+import { visitorAddress } from '../request/visitor-address.ts'
+import { holdResponse } from './hold-response.ts'
+import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, requestHeadersOf } from './node-headers.ts'
+import { findExchange, keepSession, mountAgain, type UserOf } from './request-session.ts'
 
 export interface NodeOptions<R> extends ExchangeOptions {
   /**

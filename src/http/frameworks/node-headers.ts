@@ -1,9 +1,9 @@
 /** Adds the token to a response of Node's HTTP servers, at the last moment, and finds out whether the handler goes on. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Exchange } from '../exchange.js'
-import type { HeaderReader, HeaderWriter } from '../protocol/headers.js'
-import { keepFromSharedCaches } from '../response/cache-control.js'
-import { beforeHeaders } from './before-headers.js'
+import type { Exchange } from '../exchange.ts'
+import type { HeaderReader, HeaderWriter } from '../protocol/headers.ts'
+import { keepFromSharedCaches } from '../response/cache-control.ts'
+import { beforeHeaders } from './before-headers.ts'
 
 /** What Node's HTTP/1 server keeps between `writeHead` and the first byte. Not documented, so it is checked before use. */
 interface UnsentHead {

@@ -11,11 +11,11 @@
  * So the second save is suppressed. So is the touch that would follow, which could write over the next request's change.
  */
 import type { NextFunction, Request, Response } from 'express'
-import { publish } from '../../core/events/events.js'
-import type { HttpDatabase, RequestSession } from '../exchange.js'
-import { endingSession } from './ending-session.js'
-import { type Done, isExpired, type Login, type LoginStore, sessionForTouch, writeInSession } from './login-store.js'
-import { noteEnd } from './node-headers.js'
+import { publish } from '../../core/events/events.ts'
+import type { HttpDatabase, RequestSession } from '../exchange.ts'
+import { endingSession } from './ending-session.ts'
+import { type Done, isExpired, type Login, type LoginStore, sessionForTouch, writeInSession } from './login-store.ts'
+import { noteEnd } from './node-headers.ts'
 
 /** The properties that express-session adds to a request. */
 interface LoginRequest {

@@ -2,9 +2,9 @@
  * Checks and links two database objects whose middlewares handle one request. Two ORMs, or two database users, on one database must
  * accept each other's tokens, or a write through one is missed by the next read through the other. Databases on different clusters must not.
  */
-import { isTokenless } from '../../core/token/history.js'
-import type { Exchange, HttpDatabase, RequestSession } from '../exchange.js'
-import { addPeer } from '../response/peer-sessions.js'
+import { isTokenless } from '../../core/token/history.ts'
+import type { Exchange, HttpDatabase, RequestSession } from '../exchange.ts'
+import { addPeer } from '../response/peer-sessions.ts'
 
 export interface Mounted {
   /** The databases of the SQL engines can compare their servers. */

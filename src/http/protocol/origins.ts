@@ -1,7 +1,7 @@
 /** Checks the origins that may get tokens, and the token header's name. Uses no Node module, because browsers load it. */
 
-import { describeValue } from '../../core/support/describe-value.js'
-import { ConfigurationError } from '../../core/support/errors.js'
+import { describeValue } from '../../core/support/describe-value.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
 
 /**
  * The origins of the given URLs. Throws {@link ConfigurationError} for an invalid one; `caller` names the

@@ -4,10 +4,10 @@
  * **Known limit:** a response to Ann is under way while more than eight other users come and go in the same browser.
  */
 
-import type { Session } from '../../core/session/session.js'
-import { sameHistory } from '../../core/token/history.js'
-import type { TokenContent } from '../../core/token/layout.js'
-import { isIncluded, isOfAnotherUser, readToken, sameAudience } from './carrier.js'
+import type { Session } from '../../core/session/session.ts'
+import { sameHistory } from '../../core/token/history.ts'
+import type { TokenContent } from '../../core/token/layout.ts'
+import { isIncluded, isOfAnotherUser, readToken, sameAudience } from './carrier.ts'
 
 /**
  * How many tokens of other users and other databases may stay in a client. They take about a kilobyte. Servers refuse requests with

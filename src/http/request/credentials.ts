@@ -8,7 +8,7 @@
  *
  * The middlewares in `examples/proxy-tokens` have the same two patterns.
  */
-import type { HeaderReader } from '../protocol/headers.js'
+import type { HeaderReader } from '../protocol/headers.ts'
 
 const CREDENTIAL =
   /auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt|(forwarded|remote)-(user|email)$|-user-?(id|info)$|-oidc-|client-principal/i

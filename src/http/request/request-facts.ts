@@ -1,7 +1,7 @@
 /** Takes from an HTTP request the facts that decide what its reads must see: see `core/session/request-needs.ts`. */
-import type { Precaution } from '../../core/events/primary-reason.js'
-import type { RequestFacts } from '../../core/session/request-needs.js'
-import type { HeaderReader } from '../protocol/headers.js'
+import type { Precaution } from '../../core/events/primary-reason.ts'
+import type { RequestFacts } from '../../core/session/request-needs.ts'
+import type { HeaderReader } from '../protocol/headers.ts'
 
 /** The request, as a log line names it. */
 export interface RequestLine {

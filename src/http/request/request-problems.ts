@@ -11,15 +11,15 @@
  */
 
 import { hash } from 'node:crypto'
-import { type Events, publish } from '../../core/events/events.js'
-import { OPT_IN } from '../../core/session/request-needs.js'
-import type { Session } from '../../core/session/session.js'
-import { RecentMap } from '../../core/support/recent-map.js'
-import { isTokenless } from '../../core/token/history.js'
-import { tokenName } from '../protocol/carrier.js'
-import type { HeaderReader } from '../protocol/headers.js'
-import { describeRequest, type HttpRequestFacts, type RequestLine } from './request-facts.js'
-import { siblingHostWarning } from './sibling-host.js'
+import { type Events, publish } from '../../core/events/events.ts'
+import { OPT_IN } from '../../core/session/request-needs.ts'
+import type { Session } from '../../core/session/session.ts'
+import { RecentMap } from '../../core/support/recent-map.ts'
+import { isTokenless } from '../../core/token/history.ts'
+import { tokenName } from '../protocol/carrier.ts'
+import type { HeaderReader } from '../protocol/headers.ts'
+import { describeRequest, type HttpRequestFacts, type RequestLine } from './request-facts.ts'
+import { siblingHostWarning } from './sibling-host.ts'
 
 type Problem = Events['tidemark:request-problem']['problem']
 

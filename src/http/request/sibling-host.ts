@@ -1,5 +1,5 @@
 /** Notices a write from a page on another host of the same site. That host does not get a cookie without a domain. */
-import type { HeaderReader } from '../protocol/headers.js'
+import type { HeaderReader } from '../protocol/headers.ts'
 
 /** The warning for a request that wrote. `undefined`: its page is on this host, or on another site. */
 export function siblingHostWarning(request: HeaderReader): string | undefined {

@@ -7,7 +7,7 @@
  * - `Vary: Cookie` does not either: two clients without cookies have the same cache key.
  * - `private` does. Browsers may still cache the response as long as it allows.
  */
-import type { HeaderReader, HeaderWriter } from '../protocol/headers.js'
+import type { HeaderReader, HeaderWriter } from '../protocol/headers.ts'
 
 /** Headers that some caches obey instead of `Cache-Control` (RFC 9213), each with the value that forbids caching. */
 const TARGETED = Object.entries({

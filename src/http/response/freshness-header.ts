@@ -1,7 +1,7 @@
 /** Reports `session.freshness` to the client. */
-import { type Freshness, isWorse } from '../../core/session/freshness.js'
-import type { HeaderWriter } from '../protocol/headers.js'
-import { isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
+import { type Freshness, isWorse } from '../../core/session/freshness.ts'
+import type { HeaderWriter } from '../protocol/headers.ts'
+import { isForSharedCaches, keepFromSharedCaches } from './cache-control.ts'
 
 const FRESHNESS_HEADER = 'Tidemark-Freshness'
 

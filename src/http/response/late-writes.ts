@@ -16,8 +16,8 @@
  *
  * An older release sees only the uncertainty. It asks the primary once, and forgets the time.
  */
-import type { Session } from '../../core/session/session.js'
-import { describeRequest, type RequestLine } from '../request/request-facts.js'
+import type { Session } from '../../core/session/session.ts'
+import { describeRequest, type RequestLine } from '../request/request-facts.ts'
 
 const TOO_LATE = 'after the headers of its response had been sent'
 const ADVICE = 'Write before the response begins, configure a token store, or use db.background for work that nobody reads back'

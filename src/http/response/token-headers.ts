@@ -1,12 +1,12 @@
 /** Reads the tokens in a request's headers, and writes the headers that give a client a new one. */
-import type { Session } from '../../core/session/session.js'
-import { tokensInBaggage } from '../client/baggage.js'
-import type { Cookie, TokenCookies } from '../cookies/cookies.js'
-import { isLasting, LastingCookies } from '../cookies/lasting-cookies.js'
-import { isMark, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, tokenName } from '../protocol/carrier.js'
-import { applyExpiredNote, EXPIRED_HEADER } from '../protocol/expired-note.js'
-import type { HeaderReader, Line } from '../protocol/headers.js'
-import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.js'
+import type { Session } from '../../core/session/session.ts'
+import { tokensInBaggage } from '../client/baggage.ts'
+import type { Cookie, TokenCookies } from '../cookies/cookies.ts'
+import { isLasting, LastingCookies } from '../cookies/lasting-cookies.ts'
+import { isMark, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, tokenName } from '../protocol/carrier.ts'
+import { applyExpiredNote, EXPIRED_HEADER } from '../protocol/expired-note.ts'
+import type { HeaderReader, Line } from '../protocol/headers.ts'
+import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.ts'
 
 /** Everything that the token headers of one response depend on. */
 export interface Reply {

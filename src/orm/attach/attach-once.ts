@@ -1,7 +1,7 @@
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { Attachment } from './attachment.js'
-import type { AttachOptions } from './contract/options.js'
-import type { Checked, Named } from './readers/instances.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { Attachment } from './attachment.ts'
+import type { AttachOptions } from './contract/options.ts'
+import type { Checked, Named } from './readers/instances.ts'
 
 const claims = new WeakMap<object, Attachment | 'attaching'>()
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { markConnectError } from '../../core/execution/connect-errors.js'
-import { NotServedError } from '../../core/routing/not-served-error.js'
-import { connectFailureOf } from './connect-failure.js'
+import { markConnectError } from '../../core/execution/connect-errors.ts'
+import { NotServedError } from '../../core/routing/not-served-error.ts'
+import { connectFailureOf } from './connect-failure.ts'
 
 const failureOf = (error: unknown) => connectFailureOf(error, ({ message }) => message === 'timeout')
 

@@ -1,6 +1,6 @@
-import { isConnectError } from '../../core/execution/connect-errors.js'
-import { NoPrimaryError } from '../../core/execution/errors.js'
-import { NotServedError } from '../../core/routing/not-served-error.js'
+import { isConnectError } from '../../core/execution/connect-errors.ts'
+import { NoPrimaryError } from '../../core/execution/errors.ts'
+import { NotServedError } from '../../core/routing/not-served-error.ts'
 
 /** Why a statement got no connection. */
 export interface ConnectFailure {

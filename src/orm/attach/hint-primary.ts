@@ -1,5 +1,5 @@
-import { copyInstance } from '../../core/support/copy-instance.js'
-import type { Connection } from './contract/orm-engine.js'
+import { copyInstance } from '../../core/support/copy-instance.ts'
+import type { Connection } from './contract/orm-engine.ts'
 
 const HINT = '/* tidemark: primary */ '
 

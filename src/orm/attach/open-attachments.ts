@@ -1,13 +1,13 @@
 /** Opens one database for the instances of a call of `attach()`. It changes none of them, so they keep their pools if it fails. */
 
-import { ConfigurationError } from '../../core/support/errors.js'
-import { whenStarted } from '../../engines/sql/when-started.js'
-import { Attachment, query } from './attachment.js'
-import type { Member } from './contract/member.js'
-import type { AttachOptions } from './contract/options.js'
-import type { AdapterDatabase, Connection, OrmEngine, OrmSettings } from './contract/orm-engine.js'
-import { Lifecycle } from './lifecycle.js'
-import type { Named } from './readers/instances.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { whenStarted } from '../../engines/sql/when-started.ts'
+import { Attachment, query } from './attachment.ts'
+import type { Member } from './contract/member.ts'
+import type { AttachOptions } from './contract/options.ts'
+import type { AdapterDatabase, Connection, OrmEngine, OrmSettings } from './contract/orm-engine.ts'
+import { Lifecycle } from './lifecycle.ts'
+import type { Named } from './readers/instances.ts'
 
 export interface Opening extends Named {
   readonly settings: OrmSettings

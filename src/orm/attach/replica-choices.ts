@@ -2,9 +2,9 @@
  * An ORM with several replicas spreads its reads over them: the application picks a reader, or `replication` takes turns. The read
  * pool follows that choice outside a session, where one process's reads would otherwise all stay on one replica.
  */
-import { READ_POOL } from '../../core/fairness/pool-shares.js'
-import type { PoolKind } from '../../engines/sql/dialect.js'
-import type { AttachedNode } from './contract/orm-engine.js'
+import { READ_POOL } from '../../core/fairness/pool-shares.ts'
+import type { PoolKind } from '../../engines/sql/dialect.ts'
+import type { AttachedNode } from './contract/orm-engine.ts'
 
 export class ReplicaChoices {
   readonly #kinds: readonly PoolKind[]

@@ -1,7 +1,7 @@
-import { isTokenless } from '../../core/token/history.js'
-import { guaranteeOf } from '../../engines/sql/default-guarantee.js'
-import type { Attachment } from './attachment.js'
-import type { AttachOptions } from './contract/options.js'
+import { isTokenless } from '../../core/token/history.ts'
+import { guaranteeOf } from '../../engines/sql/default-guarantee.ts'
+import type { Attachment } from './attachment.ts'
+import type { AttachOptions } from './contract/options.ts'
 
 const GUIDE = 'See docs/two-pools.md'
 const DRY_RUN = 'The dry run moves all of them to the primary, so start with one process. '

@@ -1,12 +1,12 @@
-import { claim } from '../attach/attach-once.js'
-import type { Attachment } from '../attach/attachment.js'
-import type { OrmEngine } from '../attach/contract/orm-engine.js'
-import { checkPoolConfig } from './check-knex.js'
-import { extendClient } from './extend-client.js'
-import type { KnexClient, KnexConfig, TarnPool, ToKnexError } from './internals.js'
-import { knexSettings } from './knex-settings.js'
-import { emitAcquireFail } from './pool-events.js'
-import { redirectPool } from './redirect-pool.js'
+import { claim } from '../attach/attach-once.ts'
+import type { Attachment } from '../attach/attachment.ts'
+import type { OrmEngine } from '../attach/contract/orm-engine.ts'
+import { checkPoolConfig } from './check-knex.ts'
+import { extendClient } from './extend-client.ts'
+import type { KnexClient, KnexConfig, TarnPool, ToKnexError } from './internals.ts'
+import { knexSettings } from './knex-settings.ts'
+import { emitAcquireFail } from './pool-events.ts'
+import { redirectPool } from './redirect-pool.ts'
 
 export interface Takeover {
   readonly attachment: Attachment

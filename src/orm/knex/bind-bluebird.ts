@@ -12,7 +12,7 @@
  * it next anyway, so only the context changes. Nothing is stored on the builder.
  */
 import { dirname, join } from 'node:path'
-import { loadedModules } from '../../core/support/loaded-modules.js'
+import { loadedModules } from '../../core/support/loaded-modules.ts'
 
 type Callback = (...args: unknown[]) => unknown
 

@@ -1,9 +1,9 @@
 /** Calls listeners of Knex's pool that get a connection. As in Knex, their errors go to its logger. */
 import { EventEmitter } from 'node:events'
-import { systemClock } from '../../core/support/clock.js'
-import { settleWithin } from '../../core/support/settle-within.js'
-import { isSqlError, nextTurn, StatementWatch } from '../../engines/sql/connections/statement-watch.js'
-import type { KnexClient, KnexConnection } from './internals.js'
+import { systemClock } from '../../core/support/clock.ts'
+import { settleWithin } from '../../core/support/settle-within.ts'
+import { isSqlError, nextTurn, StatementWatch } from '../../engines/sql/connections/statement-watch.ts'
+import type { KnexClient, KnexConnection } from './internals.ts'
 
 /** Knex waits for no listener, so one may itself wait for a query, which needs the connection that is being set up. */
 export const MAX_WAIT_MS = 1_000

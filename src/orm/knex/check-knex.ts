@@ -1,8 +1,8 @@
-import { ConfigurationError } from '../../core/support/errors.js'
-import { loadedModules } from '../../core/support/loaded-modules.js'
-import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.js'
-import { ownersOf } from '../attach/hooks/original-methods.js'
-import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { loadedModules } from '../../core/support/loaded-modules.ts'
+import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.ts'
+import { ownersOf } from '../attach/hooks/original-methods.ts'
+import type { KnexClient, KnexConfig, TarnPool } from './internals.ts'
 
 const SUPPORTED = 'Knex 2.4 to 3.x'
 const SUPPORTED_VERSION = /^(2\.[45]|3)\./

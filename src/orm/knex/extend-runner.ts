@@ -1,4 +1,4 @@
-import type { KnexRunner, ToKnexError } from './internals.js'
+import type { KnexRunner, ToKnexError } from './internals.ts'
 
 /**
  * Converts errors outside of the runner's `query`, which would take a `KnexTimeoutError` for that of `.timeout()`.

@@ -1,7 +1,7 @@
-import { copyInstance } from '../../core/support/copy-instance.js'
-import { CLOSED_BY_TIDEMARK, type IgnoredHook, PATCH_LATER, patchesOf, SETS_UP } from '../attach/hooks/ignored-hooks.js'
-import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.js'
-import type { KnexClient, TarnPool } from './internals.js'
+import { copyInstance } from '../../core/support/copy-instance.ts'
+import { CLOSED_BY_TIDEMARK, type IgnoredHook, PATCH_LATER, patchesOf, SETS_UP } from '../attach/hooks/ignored-hooks.ts'
+import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.ts'
+import type { KnexClient, TarnPool } from './internals.ts'
 
 /** `pool-events.ts` emits tarn's other events. */
 const MISSING_EVENTS = ['createFail', 'destroyRequest', 'destroySuccess', 'destroyFail', 'startReaping', 'stopReaping']

@@ -1,10 +1,10 @@
 import { promisify } from 'node:util'
-import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/contract/orm-engine.js'
-import { withCurrentLogin } from '../attach/settings/current-login.js'
-import { timerMs } from '../attach/settings/timer-ms.js'
-import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
-import { lucidsOptions } from './lucid.js'
-import { emitCreated, setUpListenersOf } from './pool-events.js'
+import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/contract/orm-engine.ts'
+import { withCurrentLogin } from '../attach/settings/current-login.ts'
+import { timerMs } from '../attach/settings/timer-ms.ts'
+import type { KnexClient, KnexConfig, TarnPool } from './internals.ts'
+import { lucidsOptions } from './lucid.ts'
+import { emitCreated, setUpListenersOf } from './pool-events.ts'
 
 /** The limits come from the pool and not from the configuration, so they include Knex's defaults. */
 export async function knexSettings(

@@ -1,5 +1,5 @@
-import type { Attachment } from '../attach/attachment.js'
-import type { KnexRunner } from './internals.js'
+import type { Attachment } from '../attach/attachment.ts'
+import type { KnexRunner } from './internals.ts'
 
 /** A raw statement outside a transaction gets a connection of its own, like one of `pool.query()` (`sql/send/lone-state.ts`). */
 export function refuseLoneState(runner: KnexRunner, attachment: Attachment): void {

@@ -2,10 +2,10 @@
  * AdonisJS's Lucid makes a new Knex each time that it reconnects, and never initializes the old one again. So `attach()` takes
  * Lucid's database service, and follows its connection manager.
  */
-import type { DriverOptions } from '../attach/contract/orm-engine.js'
-import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.js'
-import { wrapMethod } from '../attach/hooks/wrap-method.js'
-import type { KnexClient } from './internals.js'
+import type { DriverOptions } from '../attach/contract/orm-engine.ts'
+import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.ts'
+import { wrapMethod } from '../attach/hooks/wrap-method.ts'
+import type { KnexClient } from './internals.ts'
 
 export interface Lucid {
   readonly primaryConnectionName: string

@@ -4,11 +4,11 @@
  * with each read until writes starve. So they are skipped. The listeners are still called, because they may count.
  */
 import { EventEmitter } from 'node:events'
-import { nextTick } from '../../core/support/timers.js'
-import { SENDING_METHODS } from '../../engines/sql/connections/statement-watch.js'
-import type { Attachment } from '../attach/attachment.js'
-import { startListeners } from './call-listeners.js'
-import type { KnexClient, KnexConnection } from './internals.js'
+import { nextTick } from '../../core/support/timers.ts'
+import { SENDING_METHODS } from '../../engines/sql/connections/statement-watch.ts'
+import type { Attachment } from '../attach/attachment.ts'
+import { startListeners } from './call-listeners.ts'
+import type { KnexClient, KnexConnection } from './internals.ts'
 
 const SUBJECT = "a listener of release on Knex's pool"
 const SKIPPED =

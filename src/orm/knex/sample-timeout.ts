@@ -1,5 +1,5 @@
-import { ownersOf } from '../attach/hooks/original-methods.js'
-import type { KnexClient, TarnPool } from './internals.js'
+import { ownersOf } from '../attach/hooks/original-methods.ts'
+import type { KnexClient, TarnPool } from './internals.ts'
 
 /**
  * Returns a `KnexTimeoutError` of the client's own copy of Knex, by letting it wait for a full pool without connections.

@@ -3,9 +3,9 @@
  * or write, and only Knex's own code will see the connection. Libraries for tenants and row-level security patch the methods below, before
  * or after `attach()`, and may use any member of the driver's client.
  */
-import { haveSameItems } from '../../core/support/same-items.js'
-import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.js'
-import type { KnexClient, KnexRunner } from './internals.js'
+import { haveSameItems } from '../../core/support/same-items.ts'
+import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.ts'
+import type { KnexClient, KnexRunner } from './internals.ts'
 
 const CLIENT_METHODS = ['acquireConnection', '_query']
 /** The adapter overrides these itself. */

@@ -1,11 +1,11 @@
 import type { EventEmitter } from 'node:events'
-import type { Attachment } from '../attach/attachment.js'
-import { hintPrimary } from '../attach/hint-primary.js'
-import { watchHooks } from '../attach/hooks/ignored-hooks.js'
-import { wrapMethod } from '../attach/hooks/wrap-method.js'
-import { connectionError } from './connection-error.js'
-import { type Pool, primaryPoolOf, type Sequelize, type SequelizeConnection } from './internals.js'
-import { allPoolsOf, ignoredHooksOf, laterHooksOf, ownPoolsOf } from './sequelize-hooks.js'
+import type { Attachment } from '../attach/attachment.ts'
+import { hintPrimary } from '../attach/hint-primary.ts'
+import { watchHooks } from '../attach/hooks/ignored-hooks.ts'
+import { wrapMethod } from '../attach/hooks/wrap-method.ts'
+import { connectionError } from './connection-error.ts'
+import { type Pool, primaryPoolOf, type Sequelize, type SequelizeConnection } from './internals.ts'
+import { allPoolsOf, ignoredHooksOf, laterHooksOf, ownPoolsOf } from './sequelize-hooks.ts'
 
 /** Takes the place of Sequelize's pool. That one closes when the queries that have already asked it for a connection are done. */
 export class AttachedPool implements Pool {

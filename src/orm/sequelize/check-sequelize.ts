@@ -1,6 +1,6 @@
-import { ConfigurationError } from '../../core/support/errors.js'
-import { cannotCarryOver } from '../attach/contract/refusal.js'
-import type { Sequelize } from './internals.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { cannotCarryOver } from '../attach/contract/refusal.ts'
+import type { Sequelize } from './internals.ts'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the instance over. */
 export function checkSequelize(orm: unknown, place: string): Sequelize {

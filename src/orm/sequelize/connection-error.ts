@@ -1,5 +1,5 @@
-import type { ConnectFailure } from '../attach/connect-failure.js'
-import type { Sequelize } from './internals.js'
+import type { ConnectFailure } from '../attach/connect-failure.ts'
+import type { Sequelize } from './internals.ts'
 
 const CLASS_BY_CODE: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'ConnectionRefusedError',

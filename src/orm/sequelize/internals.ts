@@ -1,5 +1,5 @@
 /** The members of Sequelize 6 and of `sequelize-pool` that the adapter uses. Sequelize documents few of them. */
-import type { Connection } from '../attach/contract/orm-engine.js'
+import type { Connection } from '../attach/contract/orm-engine.ts'
 
 export interface SequelizeConnection extends Connection {
   /** Set when the connection must not be used again. */

@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events'
-import type { DriverOptions } from '../attach/contract/orm-engine.js'
-import type { ConnectionManager, ServerConfig } from './internals.js'
+import type { DriverOptions } from '../attach/contract/orm-engine.ts'
+import type { ConnectionManager, ServerConfig } from './internals.ts'
 
 export interface RecordedConnect {
   options: DriverOptions

@@ -1,4 +1,4 @@
-import { copyInstance } from '../../core/support/copy-instance.js'
+import { copyInstance } from '../../core/support/copy-instance.ts'
 import {
   CLOSED_BY_TIDEMARK,
   type IgnoredHook,
@@ -6,9 +6,9 @@ import {
   PATCH_LATER,
   patchesOf,
   SETS_UP,
-} from '../attach/hooks/ignored-hooks.js'
-import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.js'
-import { type Pool, primaryPoolOf, type Sequelize } from './internals.js'
+} from '../attach/hooks/ignored-hooks.ts'
+import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.ts'
+import { type Pool, primaryPoolOf, type Sequelize } from './internals.ts'
 
 const RETURNING_METHODS = ['release', 'destroy']
 

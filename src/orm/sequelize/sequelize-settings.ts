@@ -1,11 +1,11 @@
-import { separatePoolOf } from '../../engines/sql/connections/separate-pools.js'
-import { query } from '../attach/attachment.js'
-import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/contract/orm-engine.js'
-import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.js'
-import { type OtherServer, withCurrentLogin } from '../attach/settings/current-login.js'
-import { timerMs } from '../attach/settings/timer-ms.js'
-import type { Sequelize, ServerConfig, ServerPool } from './internals.js'
-import { recordConnect } from './record-connect.js'
+import { separatePoolOf } from '../../engines/sql/connections/separate-pools.ts'
+import { query } from '../attach/attachment.ts'
+import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/contract/orm-engine.ts'
+import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.ts'
+import { type OtherServer, withCurrentLogin } from '../attach/settings/current-login.ts'
+import { timerMs } from '../attach/settings/timer-ms.ts'
+import type { Sequelize, ServerConfig, ServerPool } from './internals.ts'
+import { recordConnect } from './record-connect.ts'
 
 /** The limits come from the pool and not from the configuration, so they include Sequelize's defaults. */
 export async function sequelizeSettings(sequelize: Sequelize, pool: ServerPool, engine: OrmEngine): Promise<OrmSettings> {

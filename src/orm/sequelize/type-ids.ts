@@ -4,14 +4,14 @@
  * Sequelize loads the ids at its first query, and after it has created an enum. `attach()` loads them too, but an application may
  * run its migrations after that.
  */
-import type { Lease } from '../../core/execution/engine.js'
-import { systemClock } from '../../core/support/clock.js'
-import { settleWithin } from '../../core/support/settle-within.js'
-import type { Attachment } from '../attach/attachment.js'
-import type { AttachedNode, Connection } from '../attach/contract/orm-engine.js'
-import { wrapMethod } from '../attach/hooks/wrap-method.js'
-import { onNode } from '../attach/readers/on-node.js'
-import { type PostgresManager, primaryPoolOf } from './internals.js'
+import type { Lease } from '../../core/execution/engine.ts'
+import { systemClock } from '../../core/support/clock.ts'
+import { settleWithin } from '../../core/support/settle-within.ts'
+import type { Attachment } from '../attach/attachment.ts'
+import type { AttachedNode, Connection } from '../attach/contract/orm-engine.ts'
+import { wrapMethod } from '../attach/hooks/wrap-method.ts'
+import { onNode } from '../attach/readers/on-node.ts'
+import { type PostgresManager, primaryPoolOf } from './internals.ts'
 
 const MAX_WAIT_MS = 5_000
 /** How long a server has to answer before the next one is asked too. */

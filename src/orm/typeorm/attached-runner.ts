@@ -6,11 +6,11 @@
  * the started queries. `release()` itself does not wait for them, because its caller may have given up on a slow one.
  */
 
-import type { Attachment } from '../attach/attachment.js'
-import type { Connection } from '../attach/contract/orm-engine.js'
-import { hintPrimary } from '../attach/hint-primary.js'
-import { wrapMethod } from '../attach/hooks/wrap-method.js'
-import type { QueryRunner } from './internals.js'
+import type { Attachment } from '../attach/attachment.ts'
+import type { Connection } from '../attach/contract/orm-engine.ts'
+import { hintPrimary } from '../attach/hint-primary.ts'
+import { wrapMethod } from '../attach/hooks/wrap-method.ts'
+import type { QueryRunner } from './internals.ts'
 
 /** These go to the primary anyway, so their text stays as it is. */
 const WRITE = /^\s*(?:insert|update|delete|create|alter|drop)\b/i

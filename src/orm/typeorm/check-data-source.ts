@@ -1,6 +1,6 @@
-import { ConfigurationError } from '../../core/support/errors.js'
-import { checkMembers } from '../attach/contract/refusal.js'
-import { type DataSource, type DriverAccess, type Routing, SUPPORTED } from './internals.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { checkMembers } from '../attach/contract/refusal.ts'
+import { type DataSource, type DriverAccess, type Routing, SUPPORTED } from './internals.ts'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the data source over. */
 export function checkDataSource(orm: unknown, place: string): DataSource {
@@ -24,6 +24,6 @@ export function checkDataSource(orm: unknown, place: string): DataSource {
 /** Loads the code of one engine only. */
 export async function loadDriverAccess(source: DataSource, routing: Routing): Promise<DriverAccess> {
   const isPostgres = source.driver.options.type === 'postgres'
-  const { driverAccess } = await (isPostgres ? import('./postgres-driver.js') : import('./mysql-driver.js'))
+  const { driverAccess } = await (isPostgres ? import('./postgres-driver.ts') : import('./mysql-driver.ts'))
   return driverAccess(source, routing)
 }

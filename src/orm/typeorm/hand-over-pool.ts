@@ -4,10 +4,10 @@
  */
 
 import { EventEmitter } from 'node:events'
-import { setImmediate } from '../../core/support/timers.js'
-import { type IgnoredHook, ownPatchOf } from '../attach/hooks/ignored-hooks.js'
-import { wrapMethod } from '../attach/hooks/wrap-method.js'
-import type { OwnPool } from './internals.js'
+import { setImmediate } from '../../core/support/timers.ts'
+import { type IgnoredHook, ownPatchOf } from '../attach/hooks/ignored-hooks.ts'
+import { wrapMethod } from '../attach/hooks/wrap-method.ts'
+import type { OwnPool } from './internals.ts'
 
 /** `once()` calls `on()`. */
 const LISTENER_METHODS = ['on', 'addListener', 'prependListener', 'off', 'removeListener', 'removeAllListeners'] as const

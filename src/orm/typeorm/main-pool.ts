@@ -1,6 +1,6 @@
-import type { PoolKind } from '../../engines/sql/dialect.js'
-import type { Attachment } from '../attach/attachment.js'
-import type { Routing } from './internals.js'
+import type { PoolKind } from '../../engines/sql/dialect.ts'
+import type { Attachment } from '../attach/attachment.ts'
+import type { Routing } from './internals.ts'
 
 interface MainPool {
   readonly kind: PoolKind

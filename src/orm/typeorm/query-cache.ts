@@ -5,10 +5,10 @@
  * TypeORM passes its query runner to the cache, and after a miss sends the query on that runner. From then on the runner reads
  * with `latest`. A transaction has chosen its server before, so its rows are stored only if that is the primary.
  */
-import { fastest } from '../../core/routing/fastest.js'
-import type { Attachment } from '../attach/attachment.js'
-import { wrapMethod } from '../attach/hooks/wrap-method.js'
-import type { QueryResultCache, QueryRunner } from './internals.js'
+import { fastest } from '../../core/routing/fastest.ts'
+import type { Attachment } from '../attach/attachment.ts'
+import { wrapMethod } from '../attach/hooks/wrap-method.ts'
+import type { QueryResultCache, QueryRunner } from './internals.ts'
 
 /** The caller's own ladder may accept stale rows. */
 const FILLING = { guarantee: 'latest', ladder: [fastest()] } as const

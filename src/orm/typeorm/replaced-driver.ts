@@ -1,4 +1,4 @@
-import type { DataSource, Driver } from './internals.js'
+import type { DataSource, Driver } from './internals.ts'
 
 /**
  * TypeORM keeps one driver for good, but a fork may create one in each `initialize()`, as n8n's does. That driver would connect

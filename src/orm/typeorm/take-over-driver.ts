@@ -1,9 +1,9 @@
-import type { Attachment } from '../attach/attachment.js'
-import type { ReadSettings } from '../attach/contract/member.js'
-import { type IgnoredHook, laterPatchesOf, SETS_UP, watchHooks } from '../attach/hooks/ignored-hooks.js'
-import { wrapMethod } from '../attach/hooks/wrap-method.js'
-import { earlierPatchesOf, handOverPool } from './hand-over-pool.js'
-import type { Driver, DriverAccess, OwnPool } from './internals.js'
+import type { Attachment } from '../attach/attachment.ts'
+import type { ReadSettings } from '../attach/contract/member.ts'
+import { type IgnoredHook, laterPatchesOf, SETS_UP, watchHooks } from '../attach/hooks/ignored-hooks.ts'
+import { wrapMethod } from '../attach/hooks/wrap-method.ts'
+import { earlierPatchesOf, handOverPool } from './hand-over-pool.ts'
+import type { Driver, DriverAccess, OwnPool } from './internals.ts'
 
 export interface Takeover {
   readonly driver: Driver

@@ -1,5 +1,5 @@
-import type { OrmEngine, OrmSettings } from '../attach/contract/orm-engine.js'
-import type { Credentials, Driver, DriverAccess } from './internals.js'
+import type { OrmEngine, OrmSettings } from '../attach/contract/orm-engine.ts'
+import type { Credentials, Driver, DriverAccess } from './internals.ts'
 
 /** TypeORM uses the driver's own pool, so its limits are among the driver's options. */
 export async function typeormSettings({ options }: Driver, access: DriverAccess, engine: OrmEngine): Promise<OrmSettings> {

@@ -1,6 +1,6 @@
 /** What may stand between an address and its servers. */
-import type { Node } from '../../core/node/node.js'
-import { destinationOf } from '../login/destination.js'
+import type { Node } from '../../core/node/node.ts'
+import { destinationOf } from '../login/destination.ts'
 
 /**
  * A gateway may choose the server by a suffix of the user's name, as in `app|replica`. Returns the suffix for `url`: what its

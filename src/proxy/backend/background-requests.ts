@@ -2,7 +2,7 @@
  * The requests on a server connection that nobody waits for. They are sent only while it is quiet, so their answers come before
  * those to all other requests.
  */
-import { BACK, readError } from '../wire/index.js'
+import { BACK, readError } from '../wire/index.ts'
 
 /** A server sends these at any time. */
 const UNREQUESTED: ReadonlySet<number> = new Set([BACK.parameterStatus, BACK.notification, BACK.notice])

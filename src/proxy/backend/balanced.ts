@@ -11,18 +11,18 @@
  * after that answer closes the socket, and a closed socket serves nothing.
  */
 import { setTimeout as pause } from 'node:timers/promises'
-import type { Cluster } from '../../core/cluster/cluster.js'
-import type { Node } from '../../core/node/node.js'
-import type { Observation } from '../../core/position/timeline.js'
-import { covers } from '../../core/read/read-form.js'
-import type { Fence } from '../../core/routing/fence.js'
-import { Reroute } from '../../core/routing/reroute.js'
-import type { Clock } from '../../core/support/clock.js'
-import { describeError } from '../../core/support/describe-error.js'
-import { LateError } from '../../engines/postgres/driver/dialer.js'
-import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import { startOf } from '../../engines/postgres/server/position-query.js'
-import { BalancedServer } from './balanced-server.js'
+import type { Cluster } from '../../core/cluster/cluster.ts'
+import type { Node } from '../../core/node/node.ts'
+import type { Observation } from '../../core/position/timeline.ts'
+import { covers } from '../../core/read/read-form.ts'
+import type { Fence } from '../../core/routing/fence.ts'
+import { Reroute } from '../../core/routing/reroute.ts'
+import type { Clock } from '../../core/support/clock.ts'
+import { describeError } from '../../core/support/describe-error.ts'
+import { LateError } from '../../engines/postgres/driver/dialer.ts'
+import type { OwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import { startOf } from '../../engines/postgres/server/position-query.ts'
+import { BalancedServer } from './balanced-server.ts'
 
 const DIALS = 8
 const SEARCH_AGAIN_MS = 2_000

@@ -4,14 +4,14 @@
  * connection is not certain, and the primary serves what depends on it.
  */
 
-import { lastRows } from '../../engines/postgres/connections/identify/kept-plan.js'
-import { inDatabase } from '../../engines/postgres/driver/client-config.js'
-import type { Driver } from '../../engines/postgres/driver/driver.js'
-import { OwnConnection, type OwnQueryOptions } from '../../engines/postgres/driver/own-connection.js'
-import { SharedConnection } from '../../engines/postgres/driver/shared-connection.js'
-import type { RunCatalogQuery } from '../../engines/postgres/statement/index.js'
-import type { ProxyDatabase } from './connector.js'
-import type { ProxyNode } from './engine.js'
+import { lastRows } from '../../engines/postgres/connections/identify/kept-plan.ts'
+import { inDatabase } from '../../engines/postgres/driver/client-config.ts'
+import type { Driver } from '../../engines/postgres/driver/driver.ts'
+import { OwnConnection, type OwnQueryOptions } from '../../engines/postgres/driver/own-connection.ts'
+import { SharedConnection } from '../../engines/postgres/driver/shared-connection.ts'
+import type { RunCatalogQuery } from '../../engines/postgres/statement/index.ts'
+import type { ProxyDatabase } from './connector.ts'
+import type { ProxyNode } from './engine.ts'
 
 const TIMEOUT_MS = 5_000
 /** A database without statements for this long yields its connection to one that has some. */

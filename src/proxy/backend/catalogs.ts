@@ -1,11 +1,11 @@
 /** Each database of a server has a catalog of its own. So each has its own classifier, while it has clients. */
-import { destinationOf } from '../../engines/postgres/driver/client-config.js'
-import type { Driver } from '../../engines/postgres/driver/driver.js'
-import { CatalogClassifier } from '../../engines/postgres/statement/catalog-classifier.js'
-import type { CatalogSource } from '../../engines/postgres/statement/watch/knowledge.js'
-import { CatalogConnections } from './catalog-connections.js'
-import type { ProxyDatabase } from './connector.js'
-import type { ProxyNode } from './engine.js'
+import { destinationOf } from '../../engines/postgres/driver/client-config.ts'
+import type { Driver } from '../../engines/postgres/driver/driver.ts'
+import { CatalogClassifier } from '../../engines/postgres/statement/catalog-classifier.ts'
+import type { CatalogSource } from '../../engines/postgres/statement/watch/knowledge.ts'
+import { CatalogConnections } from './catalog-connections.ts'
+import type { ProxyDatabase } from './connector.ts'
+import type { ProxyNode } from './engine.ts'
 
 export class DatabaseCatalog {
   /** Whether the log tells which of its tables were written. Only for the database of the URLs. */

@@ -1,10 +1,10 @@
-import type { PrimaryStatements } from '../../core/events/primary-statements.js'
-import type { TokenlessGuarantee } from '../../core/token/history.js'
-import type { Login } from '../login/open-server.js'
-import type { Catalogs } from './catalogs.js'
-import type { Connector, ProxyDatabase } from './connector.js'
-import type { LockWaits } from './lock-waits.js'
-import type { ServerSettings } from './server-settings.js'
+import type { PrimaryStatements } from '../../core/events/primary-statements.ts'
+import type { TokenlessGuarantee } from '../../core/token/history.ts'
+import type { Login } from '../login/open-server.ts'
+import type { Catalogs } from './catalogs.ts'
+import type { Connector, ProxyDatabase } from './connector.ts'
+import type { LockWaits } from './lock-waits.ts'
+import type { ServerSettings } from './server-settings.ts'
 
 /** What all clients of a proxy share. */
 export interface Context {

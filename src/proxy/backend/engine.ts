@@ -3,17 +3,17 @@
  * client has its own sockets. So the core gets a ticket in place of a connection, and the client brings the socket.
  */
 import type pg from 'pg'
-import type { Cluster, Decision } from '../../core/cluster/cluster.js'
-import type { Engine, EngineNode, LatestAnswer, Lease, ShownCommits } from '../../core/execution/engine.js'
-import type { Node } from '../../core/node/node.js'
-import type { Observation } from '../../core/position/timeline.js'
-import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import type { PostgresNode } from '../../engines/postgres/connections/postgres-node.js'
-import { inDatabase } from '../../engines/postgres/driver/client-config.js'
-import type { Driver } from '../../engines/postgres/driver/driver.js'
-import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
-import { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import { Balanced, type BalancedParts } from './balanced.js'
+import type { Cluster, Decision } from '../../core/cluster/cluster.ts'
+import type { Engine, EngineNode, LatestAnswer, Lease, ShownCommits } from '../../core/execution/engine.ts'
+import type { Node } from '../../core/node/node.ts'
+import type { Observation } from '../../core/position/timeline.ts'
+import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
+import type { PostgresNode } from '../../engines/postgres/connections/postgres-node.ts'
+import { inDatabase } from '../../engines/postgres/driver/client-config.ts'
+import type { Driver } from '../../engines/postgres/driver/driver.ts'
+import { codeOf } from '../../engines/postgres/driver/driver-errors.ts'
+import { OwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import { Balanced, type BalancedParts } from './balanced.ts'
 
 const NO_SUCH_DATABASE = '3D000'
 

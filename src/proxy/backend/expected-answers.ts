@@ -1,6 +1,6 @@
 /** Knows which step a server's next message answers, and which statements are prepared there. */
-import { FRONT } from '../wire/index.js'
-import type { Prepared, WireStep } from './step.js'
+import { FRONT } from '../wire/index.ts'
+import type { Prepared, WireStep } from './step.ts'
 
 /**
  * A server answers in the order of the steps, with two exceptions. After an error in an extended query it skips

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../../core/support/virtual-clock.js'
-import { FullReplicas } from './full-replicas.js'
+import { VirtualClock } from '../../core/support/virtual-clock.ts'
+import { FullReplicas } from './full-replicas.ts'
 
 test('a pause is short at first, doubles while refusals continue, and starts over after a quiet time', async () => {
   const clock = new VirtualClock()

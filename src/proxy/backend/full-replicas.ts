@@ -2,11 +2,11 @@
  * Pauses logins at a replica that has too many connections. A client's own pause is not enough, because many applications connect
  * once per request. The limit may be a role's or a database's, so the pause applies only to the same user and database.
  */
-import type { FailedSetups } from '../../core/execution/failed-setups.js'
-import type { Node } from '../../core/node/node.js'
-import type { Clock } from '../../core/support/clock.js'
-import { RecentMap } from '../../core/support/recent-map.js'
-import type { Login } from '../login/open-server.js'
+import type { FailedSetups } from '../../core/execution/failed-setups.ts'
+import type { Node } from '../../core/node/node.ts'
+import type { Clock } from '../../core/support/clock.ts'
+import { RecentMap } from '../../core/support/recent-map.ts'
+import type { Login } from '../login/open-server.ts'
 
 const FIRST_PAUSE_MS = 250
 const MAX_PAUSE_MS = 5_000

@@ -5,9 +5,9 @@
  * read for the whole delay. And the migration may itself wait on the primary for this client: no server sees that
  * deadlock. On the primary, the read waits as it would directly.
  */
-import type { Node } from '../../core/node/node.js'
-import { WAITING_FOR_LOCKS } from '../../engines/postgres/send/blocked-reads.js'
-import type { ProxyDatabase } from './connector.js'
+import type { Node } from '../../core/node/node.ts'
+import { WAITING_FOR_LOCKS } from '../../engines/postgres/send/blocked-reads.ts'
+import type { ProxyDatabase } from './connector.ts'
 
 const QUERY_EVERY_MS = 500
 

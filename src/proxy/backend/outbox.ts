@@ -6,9 +6,9 @@
  * the rest of the request, as for its own error.
  */
 import type { Socket } from 'node:net'
-import * as wire from '../wire/index.js'
-import type { ExpectedAnswers } from './expected-answers.js'
-import type { WireStep } from './step.js'
+import * as wire from '../wire/index.ts'
+import type { ExpectedAnswers } from './expected-answers.ts'
+import type { WireStep } from './step.ts'
 
 const WORDS = 'cached plan must not change result type'
 const FAILING = wire.describe('P', WORDS)

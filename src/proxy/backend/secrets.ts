@@ -8,12 +8,12 @@
 
 import { setTimeout as pause } from 'node:timers/promises'
 import type pg from 'pg'
-import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
-import { LateError } from '../../engines/postgres/driver/dialer.js'
-import { OWN_TYPES } from '../../engines/postgres/driver/driver.js'
-import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
-import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import { failoverRetryOf, type ProxyDatabase } from './connector.js'
+import type { ConnectLimit } from '../../core/cluster/connect-deadlines.ts'
+import { LateError } from '../../engines/postgres/driver/dialer.ts'
+import { OWN_TYPES } from '../../engines/postgres/driver/driver.ts'
+import { codeOf } from '../../engines/postgres/driver/driver-errors.ts'
+import type { OwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import { failoverRetryOf, type ProxyDatabase } from './connector.ts'
 
 const RETRY_MS = 100
 const LOGIN_REFUSED = new Set(['28000', '28P01', '53300'])

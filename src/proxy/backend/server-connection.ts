@@ -1,13 +1,13 @@
 /** One client's connection to one server. It forwards the answers as bytes, and leaves out those to the proxy's own steps. */
-import type { Node } from '../../core/node/node.js'
-import type { ServerSocket } from '../login/open-server.js'
-import * as wire from '../wire/index.js'
-import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } from '../wire/index.js'
-import { BackgroundRequests } from './background-requests.js'
-import type { SocketLease } from './engine.js'
-import { ExpectedAnswers } from './expected-answers.js'
-import { Outbox } from './outbox.js'
-import { type InternalQuery, type Prepared, WireStep } from './step.js'
+import type { Node } from '../../core/node/node.ts'
+import type { ServerSocket } from '../login/open-server.ts'
+import * as wire from '../wire/index.ts'
+import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } from '../wire/index.ts'
+import { BackgroundRequests } from './background-requests.ts'
+import type { SocketLease } from './engine.ts'
+import { ExpectedAnswers } from './expected-answers.ts'
+import { Outbox } from './outbox.ts'
+import { type InternalQuery, type Prepared, WireStep } from './step.ts'
 
 /** A longer row is forwarded in pieces. All other messages are forwarded whole, so that an error can follow at any time. */
 const WHOLE_ROW_BYTES = 64 * 1024

@@ -1,12 +1,12 @@
 /** Changes the list of servers while clients go on. */
-import { describeError } from '../../core/support/describe-error.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { destinationOf } from '../../engines/postgres/driver/client-config.js'
-import type { Driver } from '../../engines/postgres/driver/driver.js'
-import { onOwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import type { ProxyDatabase } from './connector.js'
-import type { ProxyNode } from './engine.js'
+import { describeError } from '../../core/support/describe-error.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
+import { destinationOf } from '../../engines/postgres/driver/client-config.ts'
+import type { Driver } from '../../engines/postgres/driver/driver.ts'
+import { onOwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import type { ProxyDatabase } from './connector.ts'
+import type { ProxyNode } from './engine.ts'
 
 const urlOf = ({ clientConfig }: PostgresNodeSpec) => clientConfig.connectionString
 

@@ -1,7 +1,7 @@
 /** What all clients share about the servers' settings: their names, and whether a server has reloaded its files. */
-import type { Node } from '../../core/node/node.js'
-import { SETTABLE_NAMES, shapesAnswers } from '../../engines/postgres/statement/catalog/settings.js'
-import type { ProxyDatabase } from './connector.js'
+import type { Node } from '../../core/node/node.ts'
+import { SETTABLE_NAMES, shapesAnswers } from '../../engines/postgres/statement/catalog/settings.ts'
+import type { ProxyDatabase } from './connector.ts'
 
 /** While reads arrive, a server is asked this often. */
 const CHECK_EVERY_MS = 400

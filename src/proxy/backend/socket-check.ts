@@ -6,16 +6,16 @@
  * postmaster tells whether both have reached the same server. A primary has every write in whichever incarnation, so
  * for a known one that start is enough.
  */
-import type { Database } from '../../core/database/database.js'
-import { untilAborted } from '../../core/support/until-aborted.js'
-import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { isSameStart, startOf } from '../../engines/postgres/server/position-query.js'
-import type { Login } from '../login/open-server.js'
-import { COMMIT_WAIT } from '../sql/own-settings.js'
-import { Refusal } from '../wire/index.js'
-import { Starts } from './addresses.js'
-import { incarnationOf, type ProxyNode, type SocketLease } from './engine.js'
-import type { ServerConnection } from './server-connection.js'
+import type { Database } from '../../core/database/database.ts'
+import { untilAborted } from '../../core/support/until-aborted.ts'
+import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
+import { isSameStart, startOf } from '../../engines/postgres/server/position-query.ts'
+import type { Login } from '../login/open-server.ts'
+import { COMMIT_WAIT } from '../sql/own-settings.ts'
+import { Refusal } from '../wire/index.ts'
+import { Starts } from './addresses.ts'
+import { incarnationOf, type ProxyNode, type SocketLease } from './engine.ts'
+import type { ServerConnection } from './server-connection.ts'
 
 /** Every user may ask this, unless an administrator has revoked a function. */
 const CHECK = `select extract(epoch from pg_catalog.pg_postmaster_start_time()), pg_catalog.pg_is_in_recovery(),

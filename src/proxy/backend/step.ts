@@ -1,6 +1,6 @@
 /** One message for a server, and what the proxy knows of it. */
-import type { Shape } from '../sql/shape.js'
-import { FRONT } from '../wire/index.js'
+import type { Shape } from '../sql/shape.ts'
+import { FRONT } from '../wire/index.ts'
 
 /** A statement that a client has prepared. */
 export interface Prepared {

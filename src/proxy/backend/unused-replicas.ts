@@ -1,11 +1,11 @@
 /** Tells the operator why replicas serve nothing. Every read succeeds then, so nothing else would show it. */
-import type { Cluster } from '../../core/cluster/cluster.js'
-import { listen } from '../../core/events/events.js'
-import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.js'
-import { isReadable } from '../../core/routing/pick-replica.js'
-import { describeError } from '../../core/support/describe-error.js'
-import { HYSTERESIS_DEFAULTS } from '../../core/support/hysteresis.js'
-import type { ProxyDatabase } from './connector.js'
+import type { Cluster } from '../../core/cluster/cluster.ts'
+import { listen } from '../../core/events/events.ts'
+import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.ts'
+import { isReadable } from '../../core/routing/pick-replica.ts'
+import { describeError } from '../../core/support/describe-error.ts'
+import { HYSTERESIS_DEFAULTS } from '../../core/support/hysteresis.ts'
+import type { ProxyDatabase } from './connector.ts'
 
 /** Health checks read no table, and a hint or the off switch means the primary. */
 const MEANT: readonly string[] = ['no-table', 'requested', 'replicas-off']

@@ -8,14 +8,14 @@
  * The monitor must go on meanwhile, and after a drop: `CREATE DATABASE` needs a login through the proxy. So it moves to
  * the maintenance database until the URLs' one can be used again.
  */
-import { describeError } from '../../core/support/describe-error.js'
-import { inDatabase } from '../../engines/postgres/driver/client-config.js'
-import type { Driver } from '../../engines/postgres/driver/driver.js'
-import { onOwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import { literal } from '../../engines/postgres/server/grants.js'
-import type { Catalogs } from './catalogs.js'
-import type { ProxyDatabase } from './connector.js'
-import type { ProxyNode } from './engine.js'
+import { describeError } from '../../core/support/describe-error.ts'
+import { inDatabase } from '../../engines/postgres/driver/client-config.ts'
+import type { Driver } from '../../engines/postgres/driver/driver.ts'
+import { onOwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import { literal } from '../../engines/postgres/server/grants.ts'
+import type { Catalogs } from './catalogs.ts'
+import type { ProxyDatabase } from './connector.ts'
+import type { ProxyNode } from './engine.ts'
 
 const EVERY_MS = 900
 const TIMEOUT_MS = 2_000

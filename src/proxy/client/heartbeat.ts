@@ -8,9 +8,9 @@
  * time-outs anew. An idle client causes none, so the time-outs still end it, at most one interval late. Turning them off
  * instead would leave a transaction's locks behind when the proxy is cut off.
  */
-import type { Timer } from '../../core/support/clock.js'
-import { STATUS } from '../wire/index.js'
-import type { Client } from './state/client.js'
+import type { Timer } from '../../core/support/clock.ts'
+import { STATUS } from '../wire/index.ts'
+import type { Client } from './state/client.ts'
 
 /** A balancer's limit cannot be asked for. It is assumed to be well above this. */
 const MAX_INTERVAL_MS = 1_000

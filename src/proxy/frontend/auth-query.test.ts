@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { AuthQuery } from './auth-query.js'
+import { AuthQuery } from './auth-query.ts'
 
 const NEVER = new AbortController().signal
 

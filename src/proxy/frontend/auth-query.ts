@@ -6,8 +6,8 @@
  * is judged by the last known secrets. None of this depends on whether the user exists.
  */
 import { LRUCache } from 'lru-cache'
-import { describeError } from '../../core/support/describe-error.js'
-import { Refusal, wireText } from '../wire/index.js'
+import { describeError } from '../../core/support/describe-error.ts'
+import { Refusal, wireText } from '../wire/index.ts'
 
 const FAILURES_PER_SECOND = 10
 const MAX_USERS = 100_000

@@ -3,11 +3,11 @@
  * since the client sees the proxy's certificate.
  */
 import { randomBytes } from 'node:crypto'
-import type { Conversation } from '../login/conversation.js'
-import type { Credential } from '../login/open-server.js'
-import * as scram from '../login/scram.js'
-import { AUTH, authentication, Fields, FRONT, ProtocolError, Refusal } from '../wire/index.js'
-import type { Account } from './users.js'
+import type { Conversation } from '../login/conversation.ts'
+import type { Credential } from '../login/open-server.ts'
+import * as scram from '../login/scram.ts'
+import { AUTH, authentication, Fields, FRONT, ProtocolError, Refusal } from '../wire/index.ts'
+import type { Account } from './users.ts'
 
 const FIRST = /^(n,,|y,,|p=tls-server-end-point,,)(n=[^,]*,r=([\x21-\x2b\x2d-\x7e]+)(?:,.*)?)$/s
 const FINAL = /^(c=([^,]*),r=([^,]*)(?:,.*)?),p=([A-Za-z\d+/]{43}=)$/s

@@ -1,10 +1,10 @@
 /** What comes before a login: the choice of encryption. */
 import { X509Certificate } from 'node:crypto'
 import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { Conversation } from '../login/conversation.js'
-import { bindingOf } from '../login/scram.js'
-import { FRONT, type Opening, ProtocolError, readOpening } from '../wire/index.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { Conversation } from '../login/conversation.ts'
+import { bindingOf } from '../login/scram.ts'
+import { FRONT, type Opening, ProtocolError, readOpening } from '../wire/index.ts'
 
 /** The first byte of a TLS handshake. No startup message begins with it: it would be too long. */
 const TLS_HANDSHAKE = 0x16

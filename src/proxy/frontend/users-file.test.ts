@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { parseUsersFile } from './users-file.js'
+import { parseUsersFile } from './users-file.ts'
 
 const LINES = ['; users', '"ann" "pä ss"', '', '  "b""ob"\t"""x""" "" ; rest', '# gone', '"cy" "old"', '"cy" "new"', '"di" ""']
 const USERS = { ann: 'pä ss', 'b"ob': '"x"', cy: 'new', di: '' }

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import { ConfigurationError } from '../../core/support/errors.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
 
 const FIELD = '"((?:[^"]|"")*)"(?!")'
 const ENTRY = new RegExp(`^${FIELD}[^"]*${FIELD}`)

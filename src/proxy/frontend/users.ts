@@ -1,11 +1,11 @@
 /** Who may log in, and what the proxy can then show the servers. */
 import { randomBytes } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { Credential } from '../login/open-server.js'
-import { hmac, keysOf, md5, type ScramKeys, sha256, spellingsOf } from '../login/scram.js'
-import { wireText } from '../wire/index.js'
-import type { AuthQuery } from './auth-query.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { Credential } from '../login/open-server.ts'
+import { hmac, keysOf, md5, type ScramKeys, sha256, spellingsOf } from '../login/scram.ts'
+import { wireText } from '../wire/index.ts'
+import type { AuthQuery } from './auth-query.ts'
 
 /** PostgreSQL's default. JDBC refuses fewer. */
 const ITERATIONS = 4_096

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import { MessageReader } from '../wire/index.js'
+import { MessageReader } from '../wire/index.ts'
 
 /** PostgreSQL's own limit for a startup message. No message of a client's login needs more. */
 const MAX_BYTES = 10_000

@@ -2,8 +2,8 @@ import { isIP, type NetConnectOpts } from 'node:net'
 import { join } from 'node:path'
 import { type ConnectionOptions, createSecureContext } from 'node:tls'
 import { LRUCache } from 'lru-cache'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { ownDriver } from '../own-driver.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { ownDriver } from '../own-driver.ts'
 
 /** How a server's URL is reached, and whom it names. */
 export interface Destination {

@@ -1,12 +1,12 @@
 /** Logs in at a server as a client's user. */
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls, TLSSocket } from 'node:tls'
-import * as wire from '../wire/index.js'
-import { AUTH, BACK, Fields, FRONT, ProtocolError, Refusal } from '../wire/index.js'
-import { connectPlain } from './connect-plain.js'
-import { Conversation } from './conversation.js'
-import { type Destination, destinationOf } from './destination.js'
-import * as scram from './scram.js'
+import * as wire from '../wire/index.ts'
+import { AUTH, BACK, Fields, FRONT, ProtocolError, Refusal } from '../wire/index.ts'
+import { connectPlain } from './connect-plain.ts'
+import { Conversation } from './conversation.ts'
+import { type Destination, destinationOf } from './destination.ts'
+import * as scram from './scram.ts'
 
 const CANCEL_TIMEOUT_MS = 5_000
 const KEEP_ALIVE_MS = 60_000

@@ -1,8 +1,8 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import { loadParser } from '../../engines/postgres/statement/index.js'
-import { parse } from '../../engines/postgres/statement/text/parser.js'
-import { withoutStandardValues } from '../../engines/postgres/without-values.js'
-import { shapeOf, UNKNOWN } from './shape.js'
+import { loadParser } from '../../engines/postgres/statement/index.ts'
+import { parse } from '../../engines/postgres/statement/text/parser.ts'
+import { withoutStandardValues } from '../../engines/postgres/without-values.ts'
+import { shapeOf, UNKNOWN } from './shape.ts'
 
 const USUAL = new Map([
   ['standard_conforming_strings', 'on'],

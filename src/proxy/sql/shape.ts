@@ -3,11 +3,11 @@
  * statement reads, writes and sets is for the classifier to decide (`engines/postgres/statement`).
  */
 import { LRUCache } from 'lru-cache'
-import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
-import { MAX_SHORTENED } from '../../engines/postgres/statement/text/long-text.js'
-import { withoutStandardValues } from '../../engines/postgres/without-values.js'
-import { skim } from '../../engines/sql/statement/skim.js'
-import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnShow, SETTABLE, TOKEN } from './own-settings.js'
+import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.ts'
+import { MAX_SHORTENED } from '../../engines/postgres/statement/text/long-text.ts'
+import { withoutStandardValues } from '../../engines/postgres/without-values.ts'
+import { skim } from '../../engines/sql/statement/skim.ts'
+import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnShow, SETTABLE, TOKEN } from './own-settings.ts'
 
 /** Shared by all texts that differ only in their values. */
 export class Shape {

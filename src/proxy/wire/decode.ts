@@ -1,6 +1,6 @@
 /** Each function reads what routing needs of one message, and throws {@link ProtocolError} if that is not there. */
-import { ProtocolError } from './refusal.js'
-import { type ErrorFields, HEADER_BYTES } from './types.js'
+import { ProtocolError } from './refusal.ts'
+import { type ErrorFields, HEADER_BYTES } from './types.ts'
 
 /** Reads a message's fields in their order, and never beyond its end. */
 export class Fields {

@@ -1,4 +1,4 @@
-import { BACK, type ErrorFields, FRONT, HEADER_BYTES } from './types.js'
+import { BACK, type ErrorFields, FRONT, HEADER_BYTES } from './types.ts'
 
 export const TEXT_TYPE = 25
 

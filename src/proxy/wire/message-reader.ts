@@ -1,5 +1,5 @@
-import { MessageTooLongError, ProtocolError } from './refusal.js'
-import { HEADER_BYTES } from './types.js'
+import { MessageTooLongError, ProtocolError } from './refusal.ts'
+import { HEADER_BYTES } from './types.ts'
 
 const NOTHING: Buffer = Buffer.alloc(0)
 

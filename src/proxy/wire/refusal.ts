@@ -1,4 +1,4 @@
-import { errorResponse } from './encode.js'
+import { errorResponse } from './encode.ts'
 
 /** Ends a connection with a FATAL error in PostgreSQL's form. */
 export class Refusal extends Error {

@@ -1,8 +1,8 @@
 /** A connection's first messages. They have no type: a number tells what they are. */
-import { Fields } from './decode.js'
-import { int32, message } from './encode.js'
-import { ProtocolError, Refusal } from './refusal.js'
-import { BACK } from './types.js'
+import { Fields } from './decode.ts'
+import { int32, message } from './encode.ts'
+import { ProtocolError, Refusal } from './refusal.ts'
+import { BACK } from './types.ts'
 
 const CANCEL = 80877102
 const SSL = 80877103

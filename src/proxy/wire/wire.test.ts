@@ -1,6 +1,6 @@
 import { serialize } from 'pg-protocol'
 import { describe, expect, test } from 'vitest'
-import * as wire from './index.js'
+import * as wire from './index.ts'
 
 const { MessageReader, ProtocolError } = wire
 

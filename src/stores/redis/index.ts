@@ -1,5 +1,5 @@
 /** The entry point `tidemark/redis-stores`: keeps users' positions and cached values in Redis. */
-export { type RedisCacheStoreOptions, redisCacheStore } from './redis-cache-store.js'
+export { type RedisCacheStoreOptions, redisCacheStore } from './redis-cache-store.ts'
 export type {
   IoredisClient,
   NodeRedisClient,
@@ -7,5 +7,5 @@ export type {
   NodeRedisSentinel,
   RedisClient,
   RedisClientOptions,
-} from './redis-client.js'
-export { type RedisTokenStoreOptions, redisTokenStore } from './redis-token-store.js'
+} from './redis-client.ts'
+export { type RedisTokenStoreOptions, redisTokenStore } from './redis-token-store.ts'

@@ -1,9 +1,9 @@
 /** A store for the shared cache (`fencedCache()`) in Redis. */
 
-import { type CacheStore, wholeTtl } from '../../core/cache/cache-store.js'
-import { TEXT } from '../../core/support/kinds.js'
-import { checkOptions } from '../../core/support/options.js'
-import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, script, scriptRunner } from './redis-client.js'
+import { type CacheStore, wholeTtl } from '../../core/cache/cache-store.ts'
+import { TEXT } from '../../core/support/kinds.ts'
+import { checkOptions } from '../../core/support/options.ts'
+import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, script, scriptRunner } from './redis-client.ts'
 
 export interface RedisCacheStoreOptions extends RedisClientOptions {
   /** The prefix of all Redis keys. Default `tidemark:cache:`. */

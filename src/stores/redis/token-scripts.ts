@@ -5,8 +5,8 @@
  * offset in 16 lower-case hexadecimal digits, which sort correctly as text. The field `@` names the incarnation of Redis
  * in which the hash was written last (`incarnation.ts`).
  */
-import { INCARNATION } from './incarnation.js'
-import { script } from './redis-client.js'
+import { INCARNATION } from './incarnation.ts'
+import { script } from './redis-client.ts'
 
 /** The first character of each field that holds a position. The only other field, `@`, names an incarnation of Redis. */
 export const FIELD = '='

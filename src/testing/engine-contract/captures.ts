@@ -1,9 +1,9 @@
 /** Tests that a database engine returns the position of each commit that it sends (rule 2 of ARCHITECTURE.md). */
 import assert from 'node:assert/strict'
-import { lineageOf } from '../../core/position/timeline.js'
-import type { ContractCase } from './contract-case.js'
-import { appliedOf, pause } from './positions.js'
-import type { Stage } from './stage.js'
+import { lineageOf } from '../../core/position/timeline.ts'
+import type { ContractCase } from './contract-case.ts'
+import { appliedOf, pause } from './positions.ts'
+import type { Stage } from './stage.ts'
 
 export const captures: readonly ContractCase[] = [
   {

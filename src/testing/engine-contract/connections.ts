@@ -3,7 +3,7 @@
  * and handles time-outs, broken connections and the close of a node.
  */
 import assert from 'node:assert/strict'
-import type { ContractCase } from './contract-case.js'
+import type { ContractCase } from './contract-case.ts'
 
 export const connections: readonly ContractCase[] = [
   {

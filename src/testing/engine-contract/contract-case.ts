@@ -1,5 +1,5 @@
-import type { Capabilities } from './engine-under-test.js'
-import type { Stage } from './stage.js'
+import type { Capabilities } from './engine-under-test.ts'
+import type { Stage } from './stage.ts'
 
 /** One test of the contract. */
 export interface ContractCase {

@@ -1,12 +1,12 @@
 /** All tests that every engine has to pass. */
-import { captures } from './captures.js'
-import { connections } from './connections.js'
-import type { ContractCase } from './contract-case.js'
-import type { Capabilities, ContractCluster } from './engine-under-test.js'
-import { fences } from './fences.js'
-import { positions } from './positions.js'
-import { restarts } from './restarts.js'
-import { Stage } from './stage.js'
+import { captures } from './captures.ts'
+import { connections } from './connections.ts'
+import type { ContractCase } from './contract-case.ts'
+import type { Capabilities, ContractCluster } from './engine-under-test.ts'
+import { fences } from './fences.ts'
+import { positions } from './positions.ts'
+import { restarts } from './restarts.ts'
+import { Stage } from './stage.ts'
 
 export const ENGINE_CONTRACT: readonly ContractCase[] = Object.freeze([
   ...positions,

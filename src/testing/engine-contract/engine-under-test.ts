@@ -3,11 +3,11 @@
  * `testEngine` can test the engine.
  */
 
-import type { Executor } from '../../core/database/public-executor.js'
-import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/execution/engine.js'
-import type { Ladder } from '../../core/routing/ladder.js'
-import type { Session } from '../../core/session/public-session.js'
-import type { Clock } from '../../core/support/clock.js'
+import type { Executor } from '../../core/database/public-executor.ts'
+import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
+import type { Ladder } from '../../core/routing/ladder.ts'
+import type { Session } from '../../core/session/public-session.ts'
+import type { Clock } from '../../core/support/clock.ts'
 
 /** Abilities that an engine or its test cluster may lack. */
 export interface Capabilities {

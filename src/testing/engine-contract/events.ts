@@ -1,5 +1,5 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import type { Events } from '../../core/events/events.js'
+import type { Events } from '../../core/events/events.ts'
 
 /** All messages on a channel while `work` runs. */
 export async function collected<K extends keyof Events>(name: K, work: () => Promise<void>): Promise<Events[K][]> {

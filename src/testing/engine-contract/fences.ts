@@ -1,13 +1,13 @@
 /** Tests that only nodes with a user's writes serve this user's reads (rules 1 and 5 of ARCHITECTURE.md). */
 import assert from 'node:assert/strict'
-import type { Outcome } from '../../core/events/outcome.js'
-import { primary } from '../../core/routing/primary.js'
-import { quorum } from '../../core/routing/quorum.js'
-import { replica } from '../../core/routing/replica.js'
-import { wait } from '../../core/routing/wait.js'
-import type { ContractCase } from './contract-case.js'
-import { collected } from './events.js'
-import { pause } from './positions.js'
+import type { Outcome } from '../../core/events/outcome.ts'
+import { primary } from '../../core/routing/primary.ts'
+import { quorum } from '../../core/routing/quorum.ts'
+import { replica } from '../../core/routing/replica.ts'
+import { wait } from '../../core/routing/wait.ts'
+import type { ContractCase } from './contract-case.ts'
+import { collected } from './events.ts'
+import { pause } from './positions.ts'
 
 export const fences: readonly ContractCase[] = [
   {

@@ -1,10 +1,10 @@
 /** Tests the positions that an engine reports for its nodes (rule 1 of ARCHITECTURE.md). */
 import assert from 'node:assert/strict'
-import { lineageOf, type Observation } from '../../core/position/timeline.js'
-import { primary } from '../../core/routing/primary.js'
-import { replica } from '../../core/routing/replica.js'
-import type { ContractCase } from './contract-case.js'
-import type { Stage } from './stage.js'
+import { lineageOf, type Observation } from '../../core/position/timeline.ts'
+import { primary } from '../../core/routing/primary.ts'
+import { replica } from '../../core/routing/replica.ts'
+import type { ContractCase } from './contract-case.ts'
+import type { Stage } from './stage.ts'
 
 export const positions: readonly ContractCase[] = [
   {

@@ -3,11 +3,11 @@
  * writes must stay visible, or be reported as possibly lost (rules 1, 4 and 8 of ARCHITECTURE.md).
  */
 import assert from 'node:assert/strict'
-import { Position } from '../../core/position/position.js'
-import { EMPTY_HISTORY } from '../../core/token/history.js'
-import type { ContractCase } from './contract-case.js'
-import { collected } from './events.js'
-import type { Opened, Stage } from './stage.js'
+import { Position } from '../../core/position/position.ts'
+import { EMPTY_HISTORY } from '../../core/token/history.ts'
+import type { ContractCase } from './contract-case.ts'
+import { collected } from './events.ts'
+import type { Opened, Stage } from './stage.ts'
 
 /**
  * Options with which Tidemark polls each node's position only once in a test. So Tidemark learns of a node's restart

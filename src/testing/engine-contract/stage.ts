@@ -1,15 +1,15 @@
 /** Helpers for the tests of an engine: a cluster, `Database` objects that close after the test, and waits with a deadline. */
 import assert from 'node:assert/strict'
-import { Cluster } from '../../core/cluster/cluster.js'
-import { Database } from '../../core/database/database.js'
-import type { DatabaseConfig } from '../../core/database/database-config.js'
-import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.js'
-import type { Observation } from '../../core/position/timeline.js'
-import { Session } from '../../core/session/session.js'
-import { type Clock, systemClock } from '../../core/support/clock.js'
-import { within } from '../../core/support/settle-within.js'
-import type { ConsistencyToken } from '../../core/token/codec.js'
-import type { ContractClient, ContractCluster } from './engine-under-test.js'
+import { Cluster } from '../../core/cluster/cluster.ts'
+import { Database } from '../../core/database/database.ts'
+import type { DatabaseConfig } from '../../core/database/database-config.ts'
+import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
+import type { Observation } from '../../core/position/timeline.ts'
+import { Session } from '../../core/session/session.ts'
+import { type Clock, systemClock } from '../../core/support/clock.ts'
+import { within } from '../../core/support/settle-within.ts'
+import type { ConsistencyToken } from '../../core/token/codec.ts'
+import type { ContractClient, ContractCluster } from './engine-under-test.ts'
 
 /** How long a test waits for one operation, unless `patienceMs` is set. This is to end tests that hang. */
 const PATIENCE_MS = 15_000

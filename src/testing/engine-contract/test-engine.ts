@@ -1,7 +1,7 @@
-import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { ENGINE_CONTRACT, missingFor, runCase } from './engine-contract.js'
-import type { ContractCluster, EngineUnderTest } from './engine-under-test.js'
+import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { ENGINE_CONTRACT, missingFor, runCase } from './engine-contract.ts'
+import type { ContractCluster, EngineUnderTest } from './engine-under-test.ts'
 
 /** The functions of a test framework. Pass `node:test` itself, or `{ describe, test, after: afterAll }` of Vitest. */
 export interface TestFramework {

@@ -1,10 +1,10 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { naiveCheck } from '../../../test/support/naive-checker.js'
-import { checkHistory } from './check-history.js'
-import type { HistoryRecord, OperationRecord, WrittenValue } from './record.js'
-import type { Violation } from './report.js'
-import { RULE_NAMES } from './rules.js'
+import { naiveCheck } from '../../../test/support/naive-checker.ts'
+import { checkHistory } from './check-history.ts'
+import type { HistoryRecord, OperationRecord, WrittenValue } from './record.ts'
+import type { Violation } from './report.ts'
+import { RULE_NAMES } from './rules.ts'
 
 const KEYS = ['x', 'y']
 const anything = fc.nat({ max: 1_000 })

@@ -1,5 +1,5 @@
-import type { Finding } from './findings.js'
-import type { HistoryRecord } from './record.js'
+import type { Finding } from './findings.ts'
+import type { HistoryRecord } from './record.ts'
 
 /**
  * Checks these records alone, without the rest of the recorded history. Returns whether they still show the violation.

@@ -1,7 +1,7 @@
-import type { HistoryRecord, OperationRecord } from './record.js'
-import type { Violation } from './report.js'
-import { RULES } from './rules.js'
-import { quote, time } from './words.js'
+import type { HistoryRecord, OperationRecord } from './record.ts'
+import type { Violation } from './report.ts'
+import { RULES } from './rules.ts'
+import { quote, time } from './words.ts'
 
 /** The most records that are printed of a counterexample. */
 const MAX_RECORDS = 24

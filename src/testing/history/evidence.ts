@@ -1,5 +1,5 @@
-import type { HistoryRecord } from './record.js'
-import type { Version } from './version.js'
+import type { HistoryRecord } from './record.ts'
+import type { Version } from './version.ts'
 
 /**
  * Returns the records that show which values led to these two versions of a key. From each version, it goes back to

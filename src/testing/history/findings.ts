@@ -1,5 +1,5 @@
-import type { HistoryRecord } from './record.js'
-import { RULE_NAMES, type RuleName } from './rules.js'
+import type { HistoryRecord } from './record.ts'
+import { RULE_NAMES, type RuleName } from './rules.ts'
 
 /** A broken rule. The message names the `records`. `context` has more records that the counterexample may need. */
 export interface Finding {

@@ -1,6 +1,6 @@
-import { CALLBACK } from '../../core/support/kinds.js'
-import { checkOptions } from '../../core/support/options.js'
-import type { HistoryRecord, OperationRecord } from './record.js'
+import { CALLBACK } from '../../core/support/kinds.ts'
+import { checkOptions } from '../../core/support/options.ts'
+import type { HistoryRecord, OperationRecord } from './record.ts'
 
 /** The facts about an operation that are known when it begins. */
 export type Begun = Omit<OperationRecord, 'type' | 'id' | 'start' | 'end' | 'status'>

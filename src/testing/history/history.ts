@@ -1,10 +1,10 @@
-import { HistoryError } from './history-error.js'
-import { KeyVersions } from './key-versions.js'
-import { OperationCounts } from './operation-counts.js'
-import type { GaugeRecord, HistoryRecord, OperationRecord } from './record.js'
-import { type KeyLog, SessionLog } from './session-log.js'
-import type { Key, Version } from './version.js'
-import { Operation } from './version.js'
+import { HistoryError } from './history-error.ts'
+import { KeyVersions } from './key-versions.ts'
+import { OperationCounts } from './operation-counts.ts'
+import type { GaugeRecord, HistoryRecord, OperationRecord } from './record.ts'
+import { type KeyLog, SessionLog } from './session-log.ts'
+import type { Key, Version } from './version.ts'
+import { Operation } from './version.ts'
 
 /** A recorded history, with indexes for the checks. Use it in this order: add all records, call `build`, then read. */
 export class History {

@@ -1,9 +1,9 @@
-import type { Findings } from './findings.js'
-import type { History } from './history.js'
-import type { HistoryRecord } from './record.js'
-import type { RuleName } from './rules.js'
-import type { Operation, Session, Version } from './version.js'
-import { byOperation, quote } from './words.js'
+import type { Findings } from './findings.ts'
+import type { History } from './history.ts'
+import type { HistoryRecord } from './record.ts'
+import type { RuleName } from './rules.ts'
+import type { Operation, Session, Version } from './version.ts'
+import { byOperation, quote } from './words.ts'
 
 /**
  * Checks each value that a read shows, even if the read had no guarantee:

@@ -1,7 +1,7 @@
-import type { FinalRecord, ReadValue, VersionRecord, WrittenValue } from './record.js'
-import type { Operation } from './version.js'
-import { includes, Version } from './version.js'
-import { quote } from './words.js'
+import type { FinalRecord, ReadValue, VersionRecord, WrittenValue } from './record.ts'
+import type { Operation } from './version.ts'
+import { includes, Version } from './version.ts'
+import { quote } from './words.ts'
 
 /**
  * The versions (values) of one key as a tree. Each version is a child of the one that it replaced. Use it in this

@@ -1,8 +1,8 @@
-import type { Findings } from './findings.js'
-import type { History } from './history.js'
-import { checkAgainst, excuseOfWrites } from './session-guarantees.js'
-import { Timeline } from './timeline.js'
-import type { Key, Operation } from './version.js'
+import type { Findings } from './findings.ts'
+import type { History } from './history.ts'
+import { checkAgainst, excuseOfWrites } from './session-guarantees.ts'
+import { Timeline } from './timeline.ts'
+import type { Key, Operation } from './version.ts'
 
 /**
  * Checks the reads that claim the guarantee `latest` or `commit-wait`. Each must include all writes of its keys that were

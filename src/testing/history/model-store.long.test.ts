@@ -1,8 +1,8 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { type Fault, KEYS, play, SESSIONS, type Step } from '../../../test/support/model-store.js'
-import { checkHistory } from './check-history.js'
-import { RULE_NAMES, type RuleName } from './rules.js'
+import { type Fault, KEYS, play, SESSIONS, type Step } from '../../../test/support/model-store.ts'
+import { checkHistory } from './check-history.ts'
+import { RULE_NAMES, type RuleName } from './rules.ts'
 
 const step = fc.record<Step>({
   action: fc.constantFrom('write', 'write', 'read', 'read', 'snapshot', 'apply', 'apply', 'fail over'),

@@ -1,5 +1,5 @@
-import type { OperationRecord } from './record.js'
-import type { HistoryCounts } from './report.js'
+import type { OperationRecord } from './record.ts'
+import type { HistoryCounts } from './report.ts'
 
 /** Counts operations by status and path. */
 export class OperationCounts {

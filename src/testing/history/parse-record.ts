@@ -1,5 +1,5 @@
-import type { HistoryRecord } from './record.js'
-import { printable, quote } from './words.js'
+import type { HistoryRecord } from './record.ts'
+import { printable, quote } from './words.ts'
 
 /** A check of a field's value, and the expected value in words. */
 interface Shape {

@@ -1,10 +1,10 @@
-import { relation } from './evidence.js'
-import type { Finding, Findings } from './findings.js'
-import type { History } from './history.js'
-import type { AskedGuarantee } from './record.js'
-import type { Version } from './version.js'
-import { type Operation, precedes } from './version.js'
-import { byOperation, quote, time } from './words.js'
+import { relation } from './evidence.ts'
+import type { Finding, Findings } from './findings.ts'
+import type { History } from './history.ts'
+import type { AskedGuarantee } from './record.ts'
+import type { Version } from './version.ts'
+import { type Operation, precedes } from './version.ts'
+import { byOperation, quote, time } from './words.ts'
 
 const STRENGTH: Readonly<Record<AskedGuarantee, number>> = {
   eventual: 0,

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { expect, onTestFinished, test } from 'vitest'
-import { checkHistory } from './check-history.js'
-import { HistoryRecorder } from './history-recorder.js'
-import { MAX_LINE_LENGTH, readHistory } from './read-history.js'
-import type { HistoryRecord } from './record.js'
-import { writeHistory } from './write-history.js'
+import { checkHistory } from './check-history.ts'
+import { HistoryRecorder } from './history-recorder.ts'
+import { MAX_LINE_LENGTH, readHistory } from './read-history.ts'
+import type { HistoryRecord } from './record.ts'
+import { writeHistory } from './write-history.ts'
 
 async function read(...chunks: readonly (string | Buffer)[]): Promise<HistoryRecord[]> {
   const records: HistoryRecord[] = []

@@ -1,9 +1,9 @@
 import { createReadStream } from 'node:fs'
 import type { Readable } from 'node:stream'
-import { HistoryError } from './history-error.js'
-import { parseRecord } from './parse-record.js'
-import type { HistoryRecord } from './record.js'
-import { printable } from './words.js'
+import { HistoryError } from './history-error.ts'
+import { parseRecord } from './parse-record.ts'
+import type { HistoryRecord } from './record.ts'
+import { printable } from './words.ts'
 
 /** The maximum length of a line, in characters. A longer line is refused before it is read to its end. */
 export const MAX_LINE_LENGTH = 1_048_576

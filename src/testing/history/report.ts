@@ -1,5 +1,5 @@
-import type { HistoryRecord } from './record.js'
-import type { RuleName } from './rules.js'
+import type { HistoryRecord } from './record.ts'
+import type { RuleName } from './rules.ts'
 
 /** A violation of a rule. */
 export interface Violation {

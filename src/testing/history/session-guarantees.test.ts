@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { Script } from '../../../test/support/histories.js'
-import { checkHistory } from './check-history.js'
-import { RULE_NAMES, type RuleName } from './rules.js'
+import { Script } from '../../../test/support/histories.ts'
+import { checkHistory } from './check-history.ts'
+import { RULE_NAMES, type RuleName } from './rules.ts'
 
 type Play = (script: Script) => void
 

@@ -1,10 +1,10 @@
-import { relation } from './evidence.js'
-import type { Findings } from './findings.js'
-import type { History } from './history.js'
-import type { RuleName } from './rules.js'
-import type { Entry, Excuse, Timeline } from './timeline.js'
-import type { Operation, Version } from './version.js'
-import { byOperation, quote } from './words.js'
+import { relation } from './evidence.ts'
+import type { Findings } from './findings.ts'
+import type { History } from './history.ts'
+import type { RuleName } from './rules.ts'
+import type { Entry, Excuse, Timeline } from './timeline.ts'
+import type { Operation, Version } from './version.ts'
+import { byOperation, quote } from './words.ts'
 
 /**
  * Checks the four session guarantees for one operation, key by key. The value that it read or wrote must be, or have

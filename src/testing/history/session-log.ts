@@ -1,6 +1,6 @@
-import type { OperationRecord } from './record.js'
-import { Timeline } from './timeline.js'
-import type { Key, Operation, Version } from './version.js'
+import type { OperationRecord } from './record.ts'
+import { Timeline } from './timeline.ts'
+import type { Key, Operation, Version } from './version.ts'
 
 /** What one session wrote and read of one key. */
 export class KeyLog {

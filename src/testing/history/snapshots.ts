@@ -1,12 +1,12 @@
-import { relation } from './evidence.js'
-import type { Findings } from './findings.js'
-import type { History } from './history.js'
-import type { RuleName } from './rules.js'
-import { excuseOfWrites } from './session-guarantees.js'
-import type { Missing } from './timeline.js'
-import type { Operation } from './version.js'
-import { includes, type Version } from './version.js'
-import { byOperation, quote } from './words.js'
+import { relation } from './evidence.ts'
+import type { Findings } from './findings.ts'
+import type { History } from './history.ts'
+import type { RuleName } from './rules.ts'
+import { excuseOfWrites } from './session-guarantees.ts'
+import type { Missing } from './timeline.ts'
+import type { Operation } from './version.ts'
+import { includes, type Version } from './version.ts'
+import { byOperation, quote } from './words.ts'
 
 /** For each key of a snapshot, we check at most this many versions of other keys. With more, the case is undecided. */
 const MAX_CHECKED = 32

@@ -1,4 +1,4 @@
-import { includes, type Operation, precedes, type Version } from './version.js'
+import { includes, type Operation, precedes, type Version } from './version.ts'
 
 /**
  * How many earlier versions one check looks at, at most. If that is not enough, the result is `undecided`. Many steps

@@ -1,5 +1,5 @@
 /** Operations, and the versions that they read and write. */
-import type { AskedGuarantee, FinalRecord, HistoryRecord, OperationRecord, VersionRecord } from './record.js'
+import type { AskedGuarantee, FinalRecord, HistoryRecord, OperationRecord, VersionRecord } from './record.ts'
 
 /** What a version knows of its key. See `KeyVersions`. */
 export interface Key {

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream'
 import { expect, test } from 'vitest'
-import { readHistory } from './read-history.js'
+import { readHistory } from './read-history.ts'
 
 test('an error about a malformed file has no control characters', async () => {
   // Found by `npm run fuzz`: the JSON parser's message quotes the malformed text.

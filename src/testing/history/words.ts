@@ -1,4 +1,4 @@
-import type { OperationRecord } from './record.js'
+import type { OperationRecord } from './record.ts'
 
 /** Makes text from a recorded history safe for a terminal: control characters become `\u{…}`. */
 export function printable(text: string): string {

@@ -1,7 +1,7 @@
 import { createWriteStream } from 'node:fs'
 import { Readable, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import type { HistoryRecord } from './record.js'
+import type { HistoryRecord } from './record.ts'
 
 /** A record as a line of a file, with the line end. */
 function formatRecord(record: HistoryRecord): string {

@@ -1,4 +1,4 @@
-import { Link } from '../network/link.js'
+import { Link } from '../network/link.ts'
 
 /** The commands with which a replica asks for the log: COM_BINLOG_DUMP and COM_BINLOG_DUMP_GTID. */
 const DUMP_COMMANDS = [0x12, 0x1e]

@@ -2,9 +2,9 @@ import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import mysql from 'mysql2/promise'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { describeEachFlavor, MYSQL_START_MS } from '../../../test/support/mysql-flavors.js'
-import { type Cluster, startMysqlCluster } from '../index.js'
-import { allProcesses, commandLine } from '../process-info.js'
+import { describeEachFlavor, MYSQL_START_MS } from '../../../test/support/mysql-flavors.ts'
+import { type Cluster, startMysqlCluster } from '../index.ts'
+import { allProcesses, commandLine } from '../process-info.ts'
 
 const HOUR_MS = 3_600_000
 

@@ -1,10 +1,10 @@
 /** Creates the data directories of a MySQL or MariaDB test cluster. */
 import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { copyTree } from '../copy-tree.js'
-import { createFirstDirectory } from '../first-directory.js'
-import type { Deadline } from '../test-server.js'
-import { asArguments, type MysqlEnvironment, type MysqlServer, ownTmpdir } from './mysql-server.js'
+import { copyTree } from '../copy-tree.ts'
+import { createFirstDirectory } from '../first-directory.ts'
+import type { Deadline } from '../test-server.ts'
+import { asArguments, type MysqlEnvironment, type MysqlServer, ownTmpdir } from './mysql-server.ts'
 
 /** MySQL keeps its server UUID in this file. Without the file, it chooses a new one. */
 const UUID_FILE = 'auto.cnf'

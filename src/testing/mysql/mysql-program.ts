@@ -2,9 +2,9 @@ import { execFile } from 'node:child_process'
 import { realpath } from 'node:fs/promises'
 import { delimiter, isAbsolute, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { ServerUser } from '../copy-tree.js'
-import { FLAVORS, type MysqlFlavor } from './flavors.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { ServerUser } from '../copy-tree.ts'
+import { FLAVORS, type MysqlFlavor } from './flavors.ts'
 
 /** Debian installs servers here. Only root has this folder on the search path. */
 const SYSTEM_FOLDER = '/usr/sbin'

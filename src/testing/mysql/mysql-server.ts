@@ -1,9 +1,9 @@
 /** One MySQL or MariaDB server of a test cluster. */
-import { ConfigurationError } from '../../core/support/errors.js'
-import { type Deadline, type ServerHome, TestServer, writeAs } from '../test-server.js'
-import { until } from '../until.js'
-import { FLAVORS, type MysqlFlavor } from './flavors.js'
-import type { LogRelay } from './log-relay.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { type Deadline, type ServerHome, TestServer, writeAs } from '../test-server.ts'
+import { until } from '../until.ts'
+import { FLAVORS, type MysqlFlavor } from './flavors.ts'
+import type { LogRelay } from './log-relay.ts'
 
 export const DATABASE = 'app'
 export const REPLICATION_USER = 'replicator'

@@ -1,4 +1,4 @@
-import { ReservedPorts } from './reserved-ports.js'
+import { ReservedPorts } from './reserved-ports.ts'
 
 const ofThisProcess = new ReservedPorts()
 

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { expect, test } from 'vitest'
-import { LinkConnection } from './link-connection.js'
+import { LinkConnection } from './link-connection.ts'
 
 const WHOLE = { delayMs: 0, bytesPerSecond: Number.POSITIVE_INFINITY, swallow: false }
 

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import { Flow, type FlowConditions } from './flow.js'
+import { Flow, type FlowConditions } from './flow.ts'
 
 /** How a simulated network treats the data in each direction: the client's requests, and the server's answers. */
 export interface LinkConditions {

@@ -4,8 +4,8 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../index.js'
-import { Link } from './link.js'
+import { type Cluster, startCluster } from '../index.ts'
+import { Link } from './link.ts'
 
 const HOUR_MS = 3_600_000
 const MIB = 1_048_576

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import { type LinkConditions, LinkConnection } from './link-connection.js'
-import { ReservedPorts } from './reserved-ports.js'
+import { type LinkConditions, LinkConnection } from './link-connection.ts'
+import { ReservedPorts } from './reserved-ports.ts'
 
 const HOST = '127.0.0.1'
 const PORT_ATTEMPTS = 20

@@ -1,6 +1,6 @@
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { TestServer } from '../test-server.js'
-import { Link } from './link.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { TestServer } from '../test-server.ts'
+import { Link } from './link.ts'
 
 /**
  * The network links of a cluster: one proxy in front of each node, which can delay or break connections. There are none

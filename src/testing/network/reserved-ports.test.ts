@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { ReservedPorts } from './reserved-ports.js'
+import { ReservedPorts } from './reserved-ports.ts'
 
 function newPorts() {
   const ports = new ReservedPorts()

@@ -1,7 +1,7 @@
 /** The kit's own queries succeed, even if a standby cancels them. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../index.js'
-import { withConnection } from './admin-connection.js'
+import { type Cluster, startCluster } from '../index.ts'
+import { withConnection } from './admin-connection.ts'
 
 const TIMEOUT_MS = 30_000
 

@@ -1,7 +1,7 @@
 import { Socket } from 'node:net'
 import type pg from 'pg'
-import { importDriver } from '../import-driver.js'
-import type { AdminConnection } from '../test-server.js'
+import { importDriver } from '../import-driver.ts'
+import type { AdminConnection } from '../test-server.ts'
 
 /** How long we wait until a server closes a connection. A frozen server never does, so we then close it from our side. */
 const GOODBYE_MS = 1_000

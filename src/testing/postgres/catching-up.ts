@@ -1,10 +1,10 @@
 /** Waits until replicas have applied everything that the primary had written before the call. */
 
-import type { ClusterNodes } from '../cluster-nodes.js'
-import type { AdminConnection } from '../test-server.js'
-import { until } from '../until.js'
-import { lastRecordEnd } from './last-record-end.js'
-import { hasReplayed, type LogPosition } from './replay-control.js'
+import type { ClusterNodes } from '../cluster-nodes.ts'
+import type { AdminConnection } from '../test-server.ts'
+import { until } from '../until.ts'
+import { lastRecordEnd } from './last-record-end.ts'
+import { hasReplayed, type LogPosition } from './replay-control.ts'
 
 export async function catchUp(nodes: ClusterNodes, replicas: readonly string[], timeoutMs: number): Promise<void> {
   const deadline = performance.now() + timeoutMs

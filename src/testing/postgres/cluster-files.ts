@@ -1,10 +1,10 @@
 /** Creates the data directories of a test cluster: the first by `initdb`, the others as copies. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { copyTree } from '../copy-tree.js'
-import { createFirstDirectory } from '../first-directory.js'
-import { type AdminConnection, writeAs } from '../test-server.js'
-import type { ServerEnvironment } from './postgres-server.js'
+import { copyTree } from '../copy-tree.ts'
+import { createFirstDirectory } from '../first-directory.ts'
+import { type AdminConnection, writeAs } from '../test-server.ts'
+import type { ServerEnvironment } from './postgres-server.ts'
 
 /**
  * `initdb` records these settings in the control file, and a standby does not start with a lower value than its copy of

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { lastRecordEnd, parseLsn } from './last-record-end.js'
+import { lastRecordEnd, parseLsn } from './last-record-end.ts'
 
 test('an LSN is a 64-bit number in two hexadecimal halves', () => {
   expect(parseLsn('16/B374D848')).toBe(0x16b374d848n)

@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
-import { cannotHidePostgres, pathWithoutPostgres } from '../../../test/support/hidden-postgres.js'
-import { copyTree, type ServerUser } from '../copy-tree.js'
-import { packagedPrograms } from './packaged-programs.js'
-import { locateBinaries } from './postgres-binaries.js'
-import { startCluster } from './start-cluster.js'
+import { cannotHidePostgres, pathWithoutPostgres } from '../../../test/support/hidden-postgres.ts'
+import { copyTree, type ServerUser } from '../copy-tree.ts'
+import { packagedPrograms } from './packaged-programs.ts'
+import { locateBinaries } from './postgres-binaries.ts'
+import { startCluster } from './start-cluster.ts'
 
 const isRoot = process.geteuid?.() === 0
 const USER: ServerUser | undefined = isRoot ? { uid: 65_534, gid: 65_534 } : undefined

@@ -1,10 +1,10 @@
 /** Chooses the PostgreSQL programs that the servers of a test cluster run. */
 import { readdir, realpath } from 'node:fs/promises'
 import { delimiter, dirname, isAbsolute, join, resolve } from 'node:path'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { ServerUser } from '../copy-tree.js'
-import { packagedPrograms } from './packaged-programs.js'
-import { OLDEST_VERSION, whyUnusable } from './run-programs.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { ServerUser } from '../copy-tree.ts'
+import { packagedPrograms } from './packaged-programs.ts'
+import { OLDEST_VERSION, whyUnusable } from './run-programs.ts'
 
 const VARIABLE = 'TIDEMARK_POSTGRES_BIN'
 /** Debian installs each major version of PostgreSQL in its own folder here. `postgres` is then not on the search path. */

@@ -1,12 +1,12 @@
-import { ClusterNodes, type ClusterParts, type Replication } from '../cluster-nodes.js'
-import { sendSignal } from '../process-info.js'
-import type { AdminConnection } from '../test-server.js'
-import { until } from '../until.js'
-import { withConnection } from './admin-connection.js'
-import { catchUp } from './catching-up.js'
-import { cloneRunning } from './cluster-files.js'
-import { PostgresServer, type ServerEnvironment } from './postgres-server.js'
-import { confirmDelay, pauseReplay, resumeReplay } from './replay-control.js'
+import { ClusterNodes, type ClusterParts, type Replication } from '../cluster-nodes.ts'
+import { sendSignal } from '../process-info.ts'
+import type { AdminConnection } from '../test-server.ts'
+import { until } from '../until.ts'
+import { withConnection } from './admin-connection.ts'
+import { catchUp } from './catching-up.ts'
+import { cloneRunning } from './cluster-files.ts'
+import { PostgresServer, type ServerEnvironment } from './postgres-server.ts'
+import { confirmDelay, pauseReplay, resumeReplay } from './replay-control.ts'
 
 export type RolesListener = (nodes: PostgresNodes, timeoutMs: number) => Promise<void>
 

@@ -1,9 +1,9 @@
 /** One PostgreSQL server of a test cluster, and its configuration file. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { type ServerHome, TestServer, writeAs } from '../test-server.js'
-import type { PostgresBinaries } from './postgres-binaries.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { type ServerHome, TestServer, writeAs } from '../test-server.ts'
+import type { PostgresBinaries } from './postgres-binaries.ts'
 
 /** What all servers of a cluster share. */
 export interface ServerEnvironment extends ServerHome {

@@ -1,8 +1,8 @@
 /** Pauses and delays replay on a replica, waits until that is in effect, and tells how far replay is. */
 
-import type { AdminConnection } from '../test-server.js'
-import { until } from '../until.js'
-import { parseLsn } from './last-record-end.js'
+import type { AdminConnection } from '../test-server.ts'
+import { until } from '../until.ts'
+import { parseLsn } from './last-record-end.ts'
 
 /**
  * Pauses replay, and waits until the replica applies no more of the log. That is certain in each of these two states:

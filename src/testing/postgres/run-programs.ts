@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { access } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { ServerUser } from '../copy-tree.js'
+import type { ServerUser } from '../copy-tree.ts'
 
 /** The oldest major version of PostgreSQL that a test cluster can run. Older versions of `initdb` lack the built-in locale. */
 export const OLDEST_VERSION = 17

@@ -1,10 +1,10 @@
-import { checkOptions } from '../../core/support/options.js'
-import { Cluster } from '../cluster.js'
-import { CLUSTER_DEFAULTS, CLUSTER_OPTIONS, type StartClusterOptions, startAll, startInWorkspace } from '../start-in-workspace.js'
-import { cloneStopped, initialize } from './cluster-files.js'
-import { locateBinaries } from './postgres-binaries.js'
-import { PostgresNodes, type RolesListener } from './postgres-nodes.js'
-import { checkSettings, PostgresServer, type ServerEnvironment } from './postgres-server.js'
+import { checkOptions } from '../../core/support/options.ts'
+import { Cluster } from '../cluster.ts'
+import { CLUSTER_DEFAULTS, CLUSTER_OPTIONS, type StartClusterOptions, startAll, startInWorkspace } from '../start-in-workspace.ts'
+import { cloneStopped, initialize } from './cluster-files.ts'
+import { locateBinaries } from './postgres-binaries.ts'
+import { PostgresNodes, type RolesListener } from './postgres-nodes.ts'
+import { checkSettings, PostgresServer, type ServerEnvironment } from './postgres-server.ts'
 
 const SETTINGS = {
   listen_addresses: '127.0.0.1',

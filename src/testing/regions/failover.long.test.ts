@@ -3,8 +3,8 @@
  * it do lose writes, which shows that these tests can fail.
  */
 import { afterEach, describe, expect, test } from 'vitest'
-import { killPrimary } from '../../../test/support/promotion.js'
-import { type Regions, startRegions } from '../index.js'
+import { killPrimary } from '../../../test/support/promotion.ts'
+import { type Regions, startRegions } from '../index.ts'
 
 const SCHEMA = 'create table notes (id text primary key, filler text); create publication notes for table notes'
 

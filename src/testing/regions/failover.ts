@@ -17,11 +17,11 @@
  * subscription connect only after the replicas have received the whole log.
  */
 
-import type { Cluster } from '../cluster.js'
-import { OPERATION_TIMEOUT_MS } from '../cluster-options.js'
-import type { PostgresNodes, RolesListener } from '../postgres/postgres-nodes.js'
-import type { AdminConnection } from '../test-server.js'
-import { until } from '../until.js'
+import type { Cluster } from '../cluster.ts'
+import { OPERATION_TIMEOUT_MS } from '../cluster-options.ts'
+import type { PostgresNodes, RolesListener } from '../postgres/postgres-nodes.ts'
+import type { AdminConnection } from '../test-server.ts'
+import { until } from '../until.ts'
 
 /**
  * Returns a function that prepares replicas for a promotion. It gives each replica that follows the primary a

@@ -1,7 +1,7 @@
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { Cluster } from '../cluster.js'
-import type { TargetPort } from '../network/link.js'
-import { Route } from './route.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { Cluster } from '../cluster.ts'
+import type { TargetPort } from '../network/link.ts'
+import { Route } from './route.ts'
 
 /** The regions of a test, and the network between them. */
 export class RegionNetwork {

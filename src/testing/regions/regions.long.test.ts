@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { compiledTree } from '../../../test/support/compiled-tree.js'
-import { type Regions, startRegions } from '../index.js'
+import { compiledTree } from '../../../test/support/compiled-tree.ts'
+import { type Regions, startRegions } from '../index.ts'
 
 const HOUR_MS = 3_600_000
 

@@ -1,7 +1,7 @@
-import type { Cluster } from '../cluster.js'
-import { checkWhole, MAX_MS, type TimeoutOption, timeoutOf } from '../cluster-options.js'
-import type { RegionNetwork } from './network.js'
-import { exchangeMarks } from './subscriptions.js'
+import type { Cluster } from '../cluster.ts'
+import { checkWhole, MAX_MS, type TimeoutOption, timeoutOf } from '../cluster-options.ts'
+import type { RegionNetwork } from './network.ts'
+import { exchangeMarks } from './subscriptions.ts'
 
 /** The URLs of a region's servers, for an application. */
 export interface RegionAddresses {

@@ -1,4 +1,4 @@
-import { Link, type TargetPort } from '../network/link.js'
+import { Link, type TargetPort } from '../network/link.ts'
 
 /**
  * The simulated network between two regions. All connections between them lead through its links. A link is a port that

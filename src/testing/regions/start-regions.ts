@@ -1,13 +1,13 @@
-import { FLAG } from '../../core/support/kinds.js'
-import { checkOptions, type Kind, type Kinds } from '../../core/support/options.js'
-import { Cluster } from '../cluster.js'
-import type { PostgresNodes, RolesListener } from '../postgres/postgres-nodes.js'
-import { startNodes } from '../postgres/start-cluster.js'
-import { CLUSTER_DEFAULTS, CLUSTER_OPTIONS, type StartClusterOptions } from '../start-in-workspace.js'
-import { keepSlots } from './failover.js'
-import { RegionNetwork } from './network.js'
-import { Regions } from './regions.js'
-import { subscribeAll } from './subscriptions.js'
+import { FLAG } from '../../core/support/kinds.ts'
+import { checkOptions, type Kind, type Kinds } from '../../core/support/options.ts'
+import { Cluster } from '../cluster.ts'
+import type { PostgresNodes, RolesListener } from '../postgres/postgres-nodes.ts'
+import { startNodes } from '../postgres/start-cluster.ts'
+import { CLUSTER_DEFAULTS, CLUSTER_OPTIONS, type StartClusterOptions } from '../start-in-workspace.ts'
+import { keepSlots } from './failover.ts'
+import { RegionNetwork } from './network.ts'
+import { Regions } from './regions.ts'
+import { subscribeAll } from './subscriptions.ts'
 
 const MAX_REGIONS = 5
 const DEFAULTS = Object.freeze({ replicas: 1, protectFailover: true })

@@ -1,10 +1,10 @@
 /** Connects the primaries of all regions by PostgreSQL's logical replication, each with every other. */
 import { randomUUID } from 'node:crypto'
-import { ConfigurationError } from '../../core/support/errors.js'
-import type { Cluster } from '../cluster.js'
-import { until } from '../until.js'
-import { replicasHaveLog } from './failover.js'
-import type { RegionNetwork } from './network.js'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import type { Cluster } from '../cluster.ts'
+import { until } from '../until.ts'
+import { replicasHaveLog } from './failover.ts'
+import type { RegionNetwork } from './network.ts'
 
 /** The SQL for the table that `caughtUp` uses: it inserts a row in each region, and waits until all regions have all rows. */
 const MARKS = `create schema tidemark_testing;

@@ -1,6 +1,6 @@
-import { mysql } from './mysql.js'
-import { postgres } from './postgres.js'
-import type { EngineName, ToolEngine } from './tool-engine.js'
+import { mysql } from './mysql.ts'
+import { postgres } from './postgres.ts'
+import type { EngineName, ToolEngine } from './tool-engine.ts'
 
 const ENGINES = { postgres, mysql: mysql('mysql'), mariadb: mysql('mariadb') }
 

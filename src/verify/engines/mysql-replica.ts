@@ -3,9 +3,9 @@
  * whole seconds, and changing it would change the replica's stored configuration.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { isServerError } from '../../engines/mysql/driver/driver-errors.js'
-import { VerifyError } from '../errors.js'
-import type { PlainPool, ReplicaControl, VerifiedNode } from './tool-engine.js'
+import { isServerError } from '../../engines/mysql/driver/driver-errors.ts'
+import { VerifyError } from '../errors.ts'
+import type { PlainPool, ReplicaControl, VerifiedNode } from './tool-engine.ts'
 
 const START = 'START REPLICA SQL_THREAD'
 const STOP = 'STOP REPLICA SQL_THREAD'

@@ -1,12 +1,12 @@
 import type { PoolConnection, PoolOptions } from 'mysql2'
-import { nodeSpecs } from '../../engines/mysql/config.js'
-import { loadDriver, requireDriver } from '../../engines/mysql/driver/driver.js'
-import { breaksConnection, errnoOf, isServerError } from '../../engines/mysql/driver/driver-errors.js'
-import { mysqlTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../engines/mysql/index.js'
-import { splitHosts, splitList } from '../../engines/sql/split-urls.js'
-import { MISSING } from '../../engines/sql/tables/table-token-store.js'
-import { mysqlReplicaControl, replicaStatus } from './mysql-replica.js'
-import type { PlainPool, PoolLimits, ScratchSql, ToolEngine } from './tool-engine.js'
+import { nodeSpecs } from '../../engines/mysql/config.ts'
+import { loadDriver, requireDriver } from '../../engines/mysql/driver/driver.ts'
+import { breaksConnection, errnoOf, isServerError } from '../../engines/mysql/driver/driver-errors.ts'
+import { mysqlTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../engines/mysql/index.ts'
+import { splitHosts, splitList } from '../../engines/sql/split-urls.ts'
+import { MISSING } from '../../engines/sql/tables/table-token-store.ts'
+import { mysqlReplicaControl, replicaStatus } from './mysql-replica.ts'
+import type { PlainPool, PoolLimits, ScratchSql, ToolEngine } from './tool-engine.ts'
 
 const NO_DATABASE = 1046
 const DENIED = [1044, 1142]
@@ -16,7 +16,7 @@ export function mysql(flavor: 'mysql' | 'mariadb'): ToolEngine {
   return {
     name: flavor,
     async startCluster(options) {
-      return (await import('../../testing/index.js')).startMysqlCluster({ ...options, flavor })
+      return (await import('../../testing/index.ts')).startMysqlCluster({ ...options, flavor })
     },
     async received(cluster, replica) {
       // What a test cluster's lag holds back has not been received yet.

@@ -3,12 +3,12 @@
  * and replay, which it pauses and resumes.
  */
 import type pg from 'pg'
-import { onConnection } from '../../engines/postgres/admin/inspect.js'
-import { loadDriver } from '../../engines/postgres/driver/driver.js'
-import { confirmDelay, pauseReplay, resumeReplay } from '../../testing/postgres/replay-control.js'
-import { despiteConflicts } from '../despite-conflicts.js'
-import { VerifyError } from '../errors.js'
-import type { ReplicaControl, VerifiedNode } from './tool-engine.js'
+import { onConnection } from '../../engines/postgres/admin/inspect.ts'
+import { loadDriver } from '../../engines/postgres/driver/driver.ts'
+import { confirmDelay, pauseReplay, resumeReplay } from '../../testing/postgres/replay-control.ts'
+import { despiteConflicts } from '../despite-conflicts.ts'
+import { VerifyError } from '../errors.ts'
+import type { ReplicaControl, VerifiedNode } from './tool-engine.ts'
 
 const TIMEOUT_MS = 15_000
 

@@ -1,13 +1,13 @@
 import type pg from 'pg'
-import { loadDriver } from '../../engines/postgres/driver/driver.js'
-import { breaksConnection, isServerError } from '../../engines/postgres/driver/driver-errors.js'
-import { postgresTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../engines/postgres/index.js'
-import { nodeSpecs } from '../../engines/postgres/node-specs.js'
-import { parseLsn } from '../../engines/postgres/server/lsn.js'
-import { publicationsOfNewTable } from '../../engines/postgres/tables/publications.js'
-import { despiteConflicts } from '../despite-conflicts.js'
-import { postgresReplicaControl } from './postgres-replica.js'
-import type { PoolLimits, ScratchSql, ToolEngine } from './tool-engine.js'
+import { loadDriver } from '../../engines/postgres/driver/driver.ts'
+import { breaksConnection, isServerError } from '../../engines/postgres/driver/driver-errors.ts'
+import { postgresTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../engines/postgres/index.ts'
+import { nodeSpecs } from '../../engines/postgres/node-specs.ts'
+import { parseLsn } from '../../engines/postgres/server/lsn.ts'
+import { publicationsOfNewTable } from '../../engines/postgres/tables/publications.ts'
+import { despiteConflicts } from '../despite-conflicts.ts'
+import { postgresReplicaControl } from './postgres-replica.ts'
+import type { PoolLimits, ScratchSql, ToolEngine } from './tool-engine.ts'
 
 /** PostgreSQL manual, appendix A. */
 const INSUFFICIENT_PRIVILEGE = '42501'
@@ -16,7 +16,7 @@ export const postgres: ToolEngine = {
   name: 'postgres',
   async startCluster({ apply: _, ...options }) {
     // A lazy import: commands for a cluster of your own do not load the testing kit.
-    return (await import('../../testing/index.js')).startCluster(options)
+    return (await import('../../testing/index.ts')).startCluster(options)
   },
   async received(cluster, replica) {
     const sql = 'select greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())::text as lsn'

@@ -1,12 +1,12 @@
 /** What the tools (`verify`, `chaos` and the other commands) need from a kind of database. Outside this folder they name none. */
 
-import type { DatabaseConfig } from '../../core/database/database-config.js'
-import type { Stats } from '../../core/events/stats.js'
-import type { Role } from '../../core/position/timeline.js'
-import type { Session } from '../../core/session/public-session.js'
-import type { SessionOptions, Tokens } from '../../core/session/session.js'
-import type { TokenStore } from '../../core/store/token-store.js'
-import type { Cluster, StartMysqlClusterOptions } from '../../testing/index.js'
+import type { DatabaseConfig } from '../../core/database/database-config.ts'
+import type { Stats } from '../../core/events/stats.ts'
+import type { Role } from '../../core/position/timeline.ts'
+import type { Session } from '../../core/session/public-session.ts'
+import type { SessionOptions, Tokens } from '../../core/session/session.ts'
+import type { TokenStore } from '../../core/store/token-store.ts'
+import type { Cluster, StartMysqlClusterOptions } from '../../testing/index.ts'
 
 export const ENGINE_NAMES = ['postgres', 'mysql', 'mariadb'] as const
 export type EngineName = (typeof ENGINE_NAMES)[number]

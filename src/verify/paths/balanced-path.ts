@@ -1,6 +1,6 @@
-import type { Path } from '../path.js'
-import type { PathContext } from './path-context.js'
-import { sessionClient } from './session-client.js'
+import type { Path } from '../path.ts'
+import type { PathContext } from './path-context.ts'
+import { sessionClient } from './session-client.ts'
 
 /** Creates the test path that reads through a load balancer. Resolves to `undefined` if the cluster has none. */
 export async function balancedPath({ target, routers, scratch }: PathContext): Promise<Path | undefined> {

@@ -1,7 +1,7 @@
 /** Test paths for commit wait. One `Tidemark` object writes, and another one reads. They share nothing, and no token travels. */
-import type { Client, Path } from '../path.js'
-import type { PathContext } from './path-context.js'
-import { byPool, byTransaction, readBy, writeBy } from './session-client.js'
+import type { Client, Path } from '../path.ts'
+import type { PathContext } from './path-context.ts'
+import { byPool, byTransaction, readBy, writeBy } from './session-client.ts'
 
 /** Resolves to a function that makes such a path. Every second client uses transactions. */
 export async function commitWaitPaths({ routers, scratch }: PathContext): Promise<(name: string) => Path> {

@@ -1,8 +1,8 @@
-import type { AskedGuarantee } from '../../testing/history/record.js'
-import type { KeyValueSql } from '../engines/tool-engine.js'
-import type { Client, Path, Written } from '../path.js'
-import type { RawNodes } from '../raw-nodes.js'
-import type { PathContext } from './path-context.js'
+import type { AskedGuarantee } from '../../testing/history/record.ts'
+import type { KeyValueSql } from '../engines/tool-engine.ts'
+import type { Client, Path, Written } from '../path.ts'
+import type { RawNodes } from '../raw-nodes.ts'
+import type { PathContext } from './path-context.ts'
 
 /**
  * Creates the control group: test paths without Tidemark, one for each replica. The plain driver writes to the

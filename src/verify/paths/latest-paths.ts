@@ -2,14 +2,14 @@
  * Test paths for the guarantee `latest`. Somebody else writes, with the plain driver. Each read has a new session without
  * a token, so Tidemark knows nothing of the write.
  */
-import type { Ladder } from '../../core/routing/ladder.js'
-import { primary } from '../../core/routing/primary.js'
-import { replica } from '../../core/routing/replica.js'
-import { wait } from '../../core/routing/wait.js'
-import type { Client, Path } from '../path.js'
-import { plainWriter } from './control-paths.js'
-import type { PathContext } from './path-context.js'
-import { byPool, bySession, readBy, type Way } from './session-client.js'
+import type { Ladder } from '../../core/routing/ladder.ts'
+import { primary } from '../../core/routing/primary.ts'
+import { replica } from '../../core/routing/replica.ts'
+import { wait } from '../../core/routing/wait.ts'
+import type { Client, Path } from '../path.ts'
+import { plainWriter } from './control-paths.ts'
+import type { PathContext } from './path-context.ts'
+import { byPool, bySession, readBy, type Way } from './session-client.ts'
 
 /** Waits longer than the replicas lag, so that replicas serve. */
 const PATIENT = [replica(), wait({ budgetMs: 1_000 }), primary()]

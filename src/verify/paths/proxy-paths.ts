@@ -3,13 +3,13 @@
  * proxies share nothing.
  */
 import type pg from 'pg'
-import type { TokenlessGuarantee } from '../../core/token/history.js'
-import { loadDriver } from '../../engines/postgres/driver/driver.js'
-import { openProxy, type RunningProxy } from '../../proxy/open-proxy.js'
-import type { Client, Path, Seen } from '../path.js'
-import { QUERY_TIMEOUT_MS } from '../raw-nodes.js'
-import { UNDISTURBED } from '../routers.js'
-import type { PathContext } from './path-context.js'
+import type { TokenlessGuarantee } from '../../core/token/history.ts'
+import { loadDriver } from '../../engines/postgres/driver/driver.ts'
+import { openProxy, type RunningProxy } from '../../proxy/open-proxy.ts'
+import type { Client, Path, Seen } from '../path.ts'
+import { QUERY_TIMEOUT_MS } from '../raw-nodes.ts'
+import { UNDISTURBED } from '../routers.ts'
+import type { PathContext } from './path-context.ts'
 
 /** The most connections to each proxy. Each of them takes one connection on every server. */
 const MAX_CONNECTIONS = 2

@@ -1,6 +1,6 @@
-import { Session } from '../../core/session/session.js'
-import { type KeyValueSql, promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../engines/tool-engine.js'
-import type { Client, Seen, Written } from '../path.js'
+import { Session } from '../../core/session/session.ts'
+import { type KeyValueSql, promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../engines/tool-engine.ts'
+import type { Client, Seen, Written } from '../path.ts'
 
 interface Row {
   readonly value: string

@@ -1,9 +1,9 @@
 /** Test paths for different ways to use a session: by `db.pool`, in transactions, with monotonic reads, on another device. */
-import { withoutMark } from '../../core/store/token-store.js'
-import type { ToolDatabase } from '../engines/tool-engine.js'
-import type { Client, Path } from '../path.js'
-import type { PathContext } from './path-context.js'
-import { byPool, byTransaction, readBy, sessionClient, writeBy } from './session-client.js'
+import { withoutMark } from '../../core/store/token-store.ts'
+import type { ToolDatabase } from '../engines/tool-engine.ts'
+import type { Client, Path } from '../path.ts'
+import type { PathContext } from './path-context.ts'
+import { byPool, byTransaction, readBy, sessionClient, writeBy } from './session-client.ts'
 
 export async function sessionPaths(context: PathContext): Promise<Path[]> {
   const { routers, scratch } = context

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
-import type { Tidemark, TidemarkConfig } from '../../engines/postgres/index.js'
-import { tidemark } from '../../engines/postgres/index.js'
-import type { Regions } from '../../testing/index.js'
-import type { VerifiedNode } from '../engines/tool-engine.js'
-import type { Place } from '../path.js'
-import { QUERY_TIMEOUT_MS } from '../raw-nodes.js'
+import type { Tidemark, TidemarkConfig } from '../../engines/postgres/index.ts'
+import { tidemark } from '../../engines/postgres/index.ts'
+import type { Regions } from '../../testing/index.ts'
+import type { VerifiedNode } from '../engines/tool-engine.ts'
+import type { Place } from '../path.ts'
+import { QUERY_TIMEOUT_MS } from '../raw-nodes.ts'
 
 const MAX_CONNECTIONS = 10
 

@@ -1,5 +1,5 @@
-import { type Regions, startRegions } from '../../testing/index.js'
-import { PUBLICATIONS, setClock, VERSIONS_SCHEMA } from './versions.js'
+import { type Regions, startRegions } from '../../testing/index.ts'
+import { PUBLICATIONS, setClock, VERSIONS_SCHEMA } from './versions.ts'
 
 /** Round-trip times between the regions, in ms, as in a real network between Frankfurt, Virginia and Singapore. */
 export const DISTANCES = [

@@ -6,10 +6,10 @@
  * value is in the row with the highest stamp. So all regions agree on the value, even if their clocks are wrong.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { CREATE_REGION_TABLE } from '../../engines/postgres/regions/region-table.js'
-import type { VersionRecord } from '../../testing/history/record.js'
-import type { Cluster, Regions } from '../../testing/index.js'
-import type { KeyValueSql } from '../engines/tool-engine.js'
+import { CREATE_REGION_TABLE } from '../../engines/postgres/regions/region-table.ts'
+import type { VersionRecord } from '../../testing/history/record.ts'
+import type { Cluster, Regions } from '../../testing/index.ts'
+import type { KeyValueSql } from '../engines/tool-engine.ts'
 
 /** SQL for the function `wall_clock()`: the server's time in microseconds, plus an error of `aheadMs` milliseconds. */
 const clockSql = (aheadMs: number) => `CREATE OR REPLACE FUNCTION wall_clock() RETURNS bigint LANGUAGE sql AS

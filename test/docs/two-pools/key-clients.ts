@@ -4,11 +4,11 @@
  */
 import { createHmac } from 'node:crypto'
 import { beforeAll, expect, test } from 'vitest'
-import type { Servers } from '../../orm/servers.js'
-import { type RedisServer, startRedis } from '../../support/redis-server.js'
-import { whilePaused } from '../../support/replicas.js'
-import { codeWith } from './guide.js'
-import { asJson, type Customer, customerOf, newUser, startProgram, unrelatedOrder, withBearer, withCookies } from './programs.js'
+import type { Servers } from '../../orm/servers.ts'
+import { type RedisServer, startRedis } from '../../support/redis-server.ts'
+import { whilePaused } from '../../support/replicas.ts'
+import { codeWith } from './guide.ts'
+import { asJson, type Customer, customerOf, newUser, startProgram, unrelatedOrder, withBearer, withCookies } from './programs.ts'
 
 const PROGRAM = 'userOfKey(authorization'
 const MIDDLEWARE = 'app.use(readYourWrites(db))\n'

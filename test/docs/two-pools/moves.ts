@@ -1,9 +1,9 @@
 /** The table "Statements that move" of docs/reference/two-pools.md, with its remedies. */
 import { expect, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Servers, WHERE } from '../../orm/servers.js'
-import { DRIVERS } from '../../rules/table/drivers.js'
-import { runGuide } from './guide.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Servers, WHERE } from '../../orm/servers.ts'
+import { DRIVERS } from '../../rules/table/drivers.ts'
+import { runGuide } from './guide.ts'
 
 /** The statements of one checked-out client. The last one returns the name of its server. */
 type Statements = readonly string[]

@@ -2,10 +2,10 @@
 import { createHash } from 'node:crypto'
 import type { Server } from 'node:http'
 import { onTestFinished } from 'vitest'
-import { Browser } from '../../examples/browser.js'
-import { newId, REPLICA, type Servers } from '../../orm/servers.js'
-import { SECRET } from '../../support/database.js'
-import { runGuide, urlOf } from './guide.js'
+import { Browser } from '../../examples/browser.ts'
+import { newId, REPLICA, type Servers } from '../../orm/servers.ts'
+import { SECRET } from '../../support/database.ts'
+import { runGuide, urlOf } from './guide.ts'
 
 export const SCHEMA = [
   'CREATE TABLE orders (user_id varchar(20), item varchar(20))',

@@ -1,10 +1,10 @@
 /** The replica is down, and a lock keeps each read that reaches the primary there. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { newId, REPLICA, type Servers, WHERE } from '../../orm/servers.js'
-import { DRIVERS } from '../../rules/table/drivers.js'
-import { lock } from '../../support/locks.js'
-import { runGuide } from './guide.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { newId, REPLICA, type Servers, WHERE } from '../../orm/servers.ts'
+import { DRIVERS } from '../../rules/table/drivers.ts'
+import { lock } from '../../support/locks.ts'
+import { runGuide } from './guide.ts'
 
 const FLOOD = 30
 const POOL_SIZE = 10

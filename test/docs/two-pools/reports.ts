@@ -1,13 +1,13 @@
 /** The application and the reports share the one replica. The last test promotes it. */
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { newId, REPLICA, type Servers } from '../../orm/servers.js'
-import { DRIVERS, type Row } from '../../rules/table/drivers.js'
-import { type RequestOptions, Site } from '../../rules/table/site.js'
-import { portOf, until } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
-import { whilePaused } from '../../support/replicas.js'
-import { runGuide } from './guide.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { newId, REPLICA, type Servers } from '../../orm/servers.ts'
+import { DRIVERS, type Row } from '../../rules/table/drivers.ts'
+import { type RequestOptions, Site } from '../../rules/table/site.ts'
+import { portOf, until } from '../../support/database.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
+import { whilePaused } from '../../support/replicas.ts'
+import { runGuide } from './guide.ts'
 
 const GUIDES_REPORT = 'SELECT count(*) FROM photos'
 const NOT_SERVED = { code: 'TIDEMARK_NOT_SERVED' }

@@ -1,10 +1,10 @@
 /** The manual's three complete setups of two pools, each in two processes. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { describeEachEngine, REPLICA } from '../../orm/servers.js'
-import { redisMissing } from '../../support/redis-server.js'
-import { whilePaused } from '../../support/replicas.js'
-import { testKeyClients } from './key-clients.js'
-import { type Program, SCHEMA, startProgram, unrelatedOrder, withCookies } from './programs.js'
+import { describeEachEngine, REPLICA } from '../../orm/servers.ts'
+import { redisMissing } from '../../support/redis-server.ts'
+import { whilePaused } from '../../support/replicas.ts'
+import { testKeyClients } from './key-clients.ts'
+import { type Program, SCHEMA, startProgram, unrelatedOrder, withCookies } from './programs.ts'
 
 const ORMS: Record<string, Program> = {
   'two ORM instances': { part: 'readers: [reader]', close: 'Promise.all([writer.destroy(), reader.destroy()])' },

@@ -2,13 +2,13 @@
 import { type EventEmitter, once } from 'node:events'
 import express from 'express'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { readYourWrites } from '../../../src/http/express.js'
-import { memoryTokenStore } from '../../../src/index.js'
-import { Browser } from '../../examples/browser.js'
-import { newId, REPLICA, useServers, WHERE } from '../../orm/servers.js'
-import { whilePaused } from '../../support/replicas.js'
-import { runGuide, urlOf } from './guide.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { readYourWrites } from '../../../src/http/express.ts'
+import { memoryTokenStore } from '../../../src/index.ts'
+import { Browser } from '../../examples/browser.ts'
+import { newId, REPLICA, useServers, WHERE } from '../../orm/servers.ts'
+import { whilePaused } from '../../support/replicas.ts'
+import { runGuide, urlOf } from './guide.ts'
 
 type Socket = EventEmitter & { send(text: string): void; terminate(): void }
 

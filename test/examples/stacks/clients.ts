@@ -4,8 +4,8 @@ import { Agent, type ClientRequest, type IncomingMessage } from 'node:http'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import type { Browser } from '../browser.js'
-import type { InstalledExample } from '../install-example.js'
+import type { Browser } from '../browser.ts'
+import type { InstalledExample } from '../install-example.ts'
 
 /** One browser's way to one process. */
 export interface Client {

@@ -1,11 +1,11 @@
 /** Runs the MCP server of docs/recipes/http.md with the SDK's own client. */
 import { randomUUID } from 'node:crypto'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { whilePaused } from '../../support/replicas.js'
-import type { InstalledExample } from '../install-example.js'
-import { load } from './clients.js'
-import { Running, writeControl } from './programs.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { whilePaused } from '../../support/replicas.ts'
+import type { InstalledExample } from '../install-example.ts'
+import { load } from './clients.ts'
+import { Running, writeControl } from './programs.ts'
 
 const ADD_PHOTO = "insert into photos (author, caption) values ('grace', 'Gulls') returning id"
 const WITHOUT_HEADER = ["res.setHeader('Content-Type', 'text/event-stream')", ''] as const

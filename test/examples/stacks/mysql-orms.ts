@@ -2,9 +2,9 @@
 import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { startMysqlCluster } from '../../../src/testing/index.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
-import type { InstalledExample } from '../install-example.js'
+import { startMysqlCluster } from '../../../src/testing/index.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.ts'
+import type { InstalledExample } from '../install-example.ts'
 
 const SCHEMA = [
   `CREATE TABLE photos (id int PRIMARY KEY AUTO_INCREMENT, title varchar(191) NOT NULL UNIQUE, views bigint NOT NULL DEFAULT 0,

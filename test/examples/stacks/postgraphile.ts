@@ -1,11 +1,11 @@
 /** The recipe for PostGraphile, with row-level security for two roles and a replica that is two seconds behind. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { whilePaused } from '../../support/replicas.js'
-import { Browser } from '../browser.js'
-import type { InstalledExample } from '../install-example.js'
-import { Running, writeControl } from './programs.js'
-import { json } from './recipe-stories.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { whilePaused } from '../../support/replicas.ts'
+import { Browser } from '../browser.ts'
+import type { InstalledExample } from '../install-example.ts'
+import { Running, writeControl } from './programs.ts'
+import { json } from './recipe-stories.ts'
 
 const ROUNDS = 30
 const MEMBERS = ['bob', 'cy', 'dee', 'eve', 'fay', 'gus']

@@ -2,9 +2,9 @@
 import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { startCluster, startMysqlCluster } from '../../../src/testing/index.js'
-import { describeFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
-import type { InstalledExample } from '../install-example.js'
+import { startCluster, startMysqlCluster } from '../../../src/testing/index.ts'
+import { describeFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.ts'
+import type { InstalledExample } from '../install-example.ts'
 
 const PROBE = 'prisma-options-probe.mjs'
 

@@ -2,8 +2,8 @@
 import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { startCluster } from '../../../src/testing/index.js'
-import type { InstalledExample } from '../install-example.js'
+import { startCluster } from '../../../src/testing/index.ts'
+import type { InstalledExample } from '../install-example.ts'
 
 const PROBE = 'prisma-replicas-probe.mjs'
 

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import type { InstalledExample } from '../install-example.js'
+import type { InstalledExample } from '../install-example.ts'
 
 /** `sessions` is the example itself. `latest` has none of its glue. `control` lacks one thing that it needs. */
 export type Variant = 'sessions' | 'latest' | 'control'

@@ -1,8 +1,8 @@
 /** What users do with each program of `examples/stacks/src/recipes`, and what they get with and without the recipe. */
 import { createHash, randomUUID } from 'node:crypto'
 import { expect } from 'vitest'
-import type { Cluster } from '../../../src/testing/index.js'
-import { Browser } from '../browser.js'
+import type { Cluster } from '../../../src/testing/index.ts'
+import { Browser } from '../browser.ts'
 
 export interface Stage {
   readonly cluster: Cluster

@@ -1,10 +1,10 @@
 /** Runs the programs that the manual's recipes link to on the real libraries, with a paused replica. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { Browser } from '../browser.js'
-import type { InstalledExample } from '../install-example.js'
-import { Running, type Variant, writeControl } from './programs.js'
-import { json, newEditor, STORIES, type Story } from './recipe-stories.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { Browser } from '../browser.ts'
+import type { InstalledExample } from '../install-example.ts'
+import { Running, type Variant, writeControl } from './programs.ts'
+import { json, newEditor, STORIES, type Story } from './recipe-stories.ts'
 
 const SCHEMA = `
   create table photos (id serial primary key, author text not null, caption text not null);

@@ -3,11 +3,11 @@ import { type EventEmitter, once } from 'node:events'
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { tidemark } from '../../../src/engines/postgres/index.js'
-import { readYourWrites } from '../../../src/http/websocket.js'
-import { Browser } from '../browser.js'
-import type { InstalledExample } from '../install-example.js'
-import { load, openSocketIo, openWs } from './clients.js'
+import { tidemark } from '../../../src/engines/postgres/index.ts'
+import { readYourWrites } from '../../../src/http/websocket.ts'
+import { Browser } from '../browser.ts'
+import type { InstalledExample } from '../install-example.ts'
+import { load, openSocketIo, openWs } from './clients.ts'
 
 const user = ({ headers }: IncomingMessage) => headers['x-user']?.toString()
 const browserOf = (name: string) => new Browser([], { 'x-user': name })

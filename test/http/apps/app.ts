@@ -1,8 +1,8 @@
 /** What the same application, written once for each framework, shares. */
 import type { Server, ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import type { ExchangeOptions } from '../../../src/http/exchange.js'
-import type { TestDatabase } from '../fixtures.js'
+import type { ExchangeOptions } from '../../../src/http/exchange.ts'
+import type { TestDatabase } from '../fixtures.ts'
 
 export interface RunningApp {
   readonly origin: string

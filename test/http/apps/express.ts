@@ -1,8 +1,8 @@
 import { createServer } from 'node:http'
 import express from 'express'
-import { NotReadyError } from '../../../src/core/routing/degrade.js'
-import * as onExpress from '../../../src/http/express.js'
-import { closing, gated, listening, pause, running, type StartApp, USER } from './app.js'
+import { NotReadyError } from '../../../src/core/routing/degrade.ts'
+import * as onExpress from '../../../src/http/express.ts'
+import { closing, gated, listening, pause, running, type StartApp, USER } from './app.ts'
 
 export const startExpress: StartApp = async (db, options) => {
   const app = express()

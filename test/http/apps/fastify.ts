@@ -1,8 +1,8 @@
 import { PassThrough } from 'node:stream'
 import Fastify from 'fastify'
-import { NotReadyError } from '../../../src/core/routing/degrade.js'
-import * as onFastify from '../../../src/http/fastify.js'
-import { gated, running, type StartApp, USER, untilSent } from './app.js'
+import { NotReadyError } from '../../../src/core/routing/degrade.ts'
+import * as onFastify from '../../../src/http/fastify.ts'
+import { gated, running, type StartApp, USER, untilSent } from './app.ts'
 
 export const startFastify: StartApp = async (db, options) => {
   const app = Fastify({ forceCloseConnections: true })

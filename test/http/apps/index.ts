@@ -1,9 +1,9 @@
-import type { StartApp } from './app.js'
-import { startExpress } from './express.js'
-import { startFastify } from './fastify.js'
-import { startHono } from './hono.js'
-import { startKoa } from './koa.js'
-import { startNode } from './node.js'
+import type { StartApp } from './app.ts'
+import { startExpress } from './express.ts'
+import { startFastify } from './fastify.ts'
+import { startHono } from './hono.ts'
+import { startKoa } from './koa.ts'
+import { startNode } from './node.ts'
 
 export const APPS: readonly (readonly [string, StartApp])[] = [
   ['express', startExpress],

@@ -1,9 +1,9 @@
 import { createServer, type IncomingMessage } from 'node:http'
 import { PassThrough } from 'node:stream'
 import Koa from 'koa'
-import { NotReadyError } from '../../../src/core/routing/degrade.js'
-import * as onKoa from '../../../src/http/koa.js'
-import { closing, gated, listening, running, type StartApp, USER, untilSent } from './app.js'
+import { NotReadyError } from '../../../src/core/routing/degrade.ts'
+import * as onKoa from '../../../src/http/koa.ts'
+import { closing, gated, listening, running, type StartApp, USER, untilSent } from './app.ts'
 
 export const startKoa: StartApp = async (db, options) => {
   const app = new Koa({ env: 'test' })

@@ -1,6 +1,6 @@
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
-import * as onNode from '../../../src/http/node.js'
-import { closing, gated, listening, pause, running, type StartApp, USER } from './app.js'
+import * as onNode from '../../../src/http/node.ts'
+import { closing, gated, listening, pause, running, type StartApp, USER } from './app.ts'
 
 export const startNode: StartApp = async (db, options) => {
   const handle = async (req: IncomingMessage, res: ServerResponse) => {

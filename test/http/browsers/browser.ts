@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { Cookie, CookieJar } from 'tough-cookie'
 import { vi } from 'vitest'
-import type { SimulatedSession } from '../../../proof/simulated/simulated-session.js'
-import type { Outcome } from '../../../src/core/events/outcome.js'
-import { TidemarkError } from '../../../src/core/support/errors.js'
-import { LATE_WRITES_MS, MINUTE, type Request, type Site, SOCKET_WRITES_MS } from './site.js'
+import type { SimulatedSession } from '../../../proof/simulated/simulated-session.ts'
+import type { Outcome } from '../../../src/core/events/outcome.ts'
+import { TidemarkError } from '../../../src/core/support/errors.ts'
+import { LATE_WRITES_MS, MINUTE, type Request, type Site, SOCKET_WRITES_MS } from './site.ts'
 
 const URL = 'http://localhost/'
 const NGINX_REQUEST_BYTES = 8_192

@@ -3,8 +3,8 @@
  * list of seeds with a comma in it, such as `17,`.
  */
 import { afterAll, expect, test, vi } from 'vitest'
-import { Site } from './site.js'
-import { Story } from './story.js'
+import { Site } from './site.ts'
+import { Story } from './story.ts'
 
 const SEEDS_IN_SUITE = 20
 

@@ -1,15 +1,15 @@
 /** An application with several processes on simulated servers. Everything about it follows from the seed. */
 
-import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
-import type { ProcessClock } from '../../../proof/simulated/process-clock.js'
-import type { Random } from '../../../proof/simulated/random.js'
-import { type SimulatedDatabase, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../../proof/simulated/simulated-session.js'
-import { Simulation } from '../../../proof/simulated/simulation.js'
-import { primary } from '../../../src/core/routing/primary.js'
-import { replica } from '../../../src/core/routing/replica.js'
-import { tokenExchange } from '../../../src/http/exchange.js'
-import { SECRET } from '../fixtures.js'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
+import type { ProcessClock } from '../../../proof/simulated/process-clock.ts'
+import type { Random } from '../../../proof/simulated/random.ts'
+import { type SimulatedDatabase, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
+import type { SimulatedSession } from '../../../proof/simulated/simulated-session.ts'
+import { Simulation } from '../../../proof/simulated/simulation.ts'
+import { primary } from '../../../src/core/routing/primary.ts'
+import { replica } from '../../../src/core/routing/replica.ts'
+import { tokenExchange } from '../../../src/http/exchange.ts'
+import { SECRET } from '../fixtures.ts'
 
 export const MINUTE = 60_000
 export const DAY = 24 * 60 * MINUTE

@@ -1,7 +1,7 @@
 /** What one person does with a browser over days, and what happens to the servers meanwhile. It checks what that costs. */
 import { expect } from 'vitest'
-import { Browser } from './browser.js'
-import { DAY, MINUTE, type Site } from './site.js'
+import { Browser } from './browser.ts'
+import { DAY, MINUTE, type Site } from './site.ts'
 
 const STEPS = 10
 const PAUSES_MS = [1_000, 20_000, 35_000, 50_000, 61_000, 61_000, 2 * MINUTE, 10 * MINUTE, DAY - MINUTE, 3 * DAY]

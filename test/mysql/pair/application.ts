@@ -1,6 +1,6 @@
 /** An application process. It gets its servers as an argument, and answers each {@link Request} of its parent. */
 import type { RowDataPacket } from 'mysql2'
-import { tidemark } from '../../../src/engines/mysql/index.js'
+import { tidemark } from '../../../src/engines/mysql/index.ts'
 
 export interface Request {
   readonly id: number

@@ -1,13 +1,13 @@
 /** Which server takes the writes when two replicate from each other, and when they only seem to. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/mysql/index.js'
-import { portOf, until, withPort } from '../../support/database.js'
-import { describeEachFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
-import { nodeOf, open, runAll, scalar, untilPrimary } from '../open-database.js'
-import { statusOf } from '../status-of.js'
-import { untilPolled } from '../until-polled.js'
-import { A, B, MODEST_USER, READ, Servers, THIRD, USER, WRITE } from './servers.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/mysql/index.ts'
+import { portOf, until, withPort } from '../../support/database.ts'
+import { describeEachFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
+import { nodeOf, open, runAll, scalar, untilPrimary } from '../open-database.ts'
+import { statusOf } from '../status-of.ts'
+import { untilPolled } from '../until-polled.ts'
+import { A, B, MODEST_USER, READ, Servers, THIRD, USER, WRITE } from './servers.ts'
 
 let servers: Servers
 let ids = 0

@@ -1,10 +1,10 @@
 /** Makes the first two servers of a test cluster replicate from each other. */
 
-import { type Cluster, startMysqlCluster } from '../../../src/testing/index.js'
-import type { MysqlFlavor } from '../../../src/testing/mysql/flavors.js'
-import { FLAVORS } from '../../../src/testing/mysql/flavors.js'
-import { until } from '../../support/database.js'
-import { runAll } from '../open-database.js'
+import { type Cluster, startMysqlCluster } from '../../../src/testing/index.ts'
+import type { MysqlFlavor } from '../../../src/testing/mysql/flavors.ts'
+import { FLAVORS } from '../../../src/testing/mysql/flavors.ts'
+import { until } from '../../support/database.ts'
+import { runAll } from '../open-database.ts'
 
 /** `A` is active at first, and is the configured primary. `THIRD` replicates from it. */
 export const [A, B, THIRD] = ['primary', 'replica-1', 'replica-2']

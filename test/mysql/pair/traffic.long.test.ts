@@ -2,11 +2,11 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { expect, onTestFinished, test } from 'vitest'
-import { SECRET, until } from '../../support/database.js'
-import { describeEachFlavor } from '../../support/mysql-flavors.js'
-import { nodeOf, PATIENCE_MS } from '../open-database.js'
-import type { Answer, Request } from './application.js'
-import { A, B, READ, Servers, USER, WRITE } from './servers.js'
+import { SECRET, until } from '../../support/database.ts'
+import { describeEachFlavor } from '../../support/mysql-flavors.ts'
+import { nodeOf, PATIENCE_MS } from '../open-database.ts'
+import type { Answer, Request } from './application.ts'
+import { A, B, READ, Servers, USER, WRITE } from './servers.ts'
 
 type Application = (request: Request) => Promise<Answer>
 

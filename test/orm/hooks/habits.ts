@@ -2,9 +2,9 @@
 import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
-import { expectOnReplica, newId, type Servers } from '../servers.js'
-import type { Hook, HookTable } from './hook-table.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
+import { expectOnReplica, newId, type Servers } from '../servers.ts'
+import type { Hook, HookTable } from './hook-table.ts'
 
 type Listener = (connection: Connection) => unknown
 type Wrapper = ((...args: unknown[]) => unknown) & { isCounting?: boolean }

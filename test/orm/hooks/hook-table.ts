@@ -1,8 +1,8 @@
 /** The rows of `hooks.long.test.ts`: each way in which an ORM shows the application a connection. */
 import type { EventEmitter } from 'node:events'
 import { onTestFinished } from 'vitest'
-import type { AttachedDatabase, AttachOptions } from '../../../src/orm/attach/contract/options.js'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
+import type { AttachedDatabase, AttachOptions } from '../../../src/orm/attach/contract/options.ts'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
 
 /**
  * - `sets up`: what the hook sets on a new connection holds on each server, and after a reset.

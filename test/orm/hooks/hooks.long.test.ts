@@ -1,16 +1,16 @@
 /** Each hook of an ORM does after `attach()` what it does without, or Tidemark names it. A time zone stands for the tenant. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { describeEachEngine, expectOnReplica, inSession, type Servers } from '../servers.js'
-import { testHabits } from './habits.js'
-import { type Hook, type HookTable, member, type Use, type Verdict } from './hook-table.js'
-import { testKnexEvents } from './knex-events.js'
-import { knexHooks } from './knex-hooks.js'
-import { testLostWrite } from './lost-write.js'
-import { poolHooks } from './pool-hooks.js'
-import { testRemembering } from './remembering.js'
-import { sequelizeHooks } from './sequelize-hooks.js'
-import { typeormHooks } from './typeorm-hooks.js'
+import { describeEachEngine, expectOnReplica, inSession, type Servers } from '../servers.ts'
+import { testHabits } from './habits.ts'
+import { type Hook, type HookTable, member, type Use, type Verdict } from './hook-table.ts'
+import { testKnexEvents } from './knex-events.ts'
+import { knexHooks } from './knex-hooks.ts'
+import { testLostWrite } from './lost-write.ts'
+import { poolHooks } from './pool-hooks.ts'
+import { testRemembering } from './remembering.ts'
+import { sequelizeHooks } from './sequelize-hooks.ts'
+import { typeormHooks } from './typeorm-hooks.ts'
 
 const DEFAULT_OFFSET = 8
 const tenantOffset = new AsyncLocalStorage<number>()

@@ -2,9 +2,9 @@
 import { type EventEmitter, once } from 'node:events'
 import type { Knex } from 'knex'
 import { expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
-import { inSession, newId, type Servers } from '../servers.js'
-import type { HookTable } from './hook-table.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
+import { inSession, newId, type Servers } from '../servers.ts'
+import type { HookTable } from './hook-table.ts'
 
 /** It also limits each login, so it must suffice on a busy machine. */
 const ACQUIRE_MS = 3_000

@@ -1,8 +1,8 @@
 import knex, { type Knex } from 'knex'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
-import { attach } from '../../../src/orm/knex/index.js'
-import type { Servers } from '../servers.js'
-import { always, type Hook, type HookTable, onArgument, onEvent, onResult, patch, type Use } from './hook-table.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
+import { attach } from '../../../src/orm/knex/index.ts'
+import type { Servers } from '../servers.ts'
+import { always, type Hook, type HookTable, onArgument, onEvent, onResult, patch, type Use } from './hook-table.ts'
 
 const onPool = (event: string) => onEvent('client.pool', event)
 

@@ -1,11 +1,11 @@
 /** A lost write fails a listener's statement before it reaches a server, which cannot happen with a plain pool. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
-import { inSession, newId, REPLICA, useServers } from '../servers.js'
-import type { HookTable } from './hook-table.js'
-import { knexHooks } from './knex-hooks.js'
-import { sequelizeHooks } from './sequelize-hooks.js'
-import { typeormHooks } from './typeorm-hooks.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
+import { inSession, newId, REPLICA, useServers } from '../servers.ts'
+import type { HookTable } from './hook-table.ts'
+import { knexHooks } from './knex-hooks.ts'
+import { sequelizeHooks } from './sequelize-hooks.ts'
+import { typeormHooks } from './typeorm-hooks.ts'
 
 const SET_TENANT = "SELECT set_config('app.tenant', $1, false)"
 const TENANT = "SELECT current_setting('app.tenant', true) AS tenant"

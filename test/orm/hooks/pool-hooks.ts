@@ -2,13 +2,13 @@
 import type { EventEmitter } from 'node:events'
 import mysql from 'mysql2'
 import pg from 'pg'
-import { tidemark as openMysql } from '../../../src/engines/mysql/index.js'
-import { tidemark as openPostgres } from '../../../src/engines/postgres/index.js'
-import { query } from '../../../src/orm/attach/attachment.js'
-import type { AttachedDatabase } from '../../../src/orm/attach/contract/options.js'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
-import type { Servers } from '../servers.js'
-import type { HookTable, Use } from './hook-table.js'
+import { tidemark as openMysql } from '../../../src/engines/mysql/index.ts'
+import { tidemark as openPostgres } from '../../../src/engines/postgres/index.ts'
+import { query } from '../../../src/orm/attach/attachment.ts'
+import type { AttachedDatabase } from '../../../src/orm/attach/contract/options.ts'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
+import type { Servers } from '../servers.ts'
+import type { HookTable, Use } from './hook-table.ts'
 
 interface App {
   pool: Connection & EventEmitter & { end(done: () => void): void }

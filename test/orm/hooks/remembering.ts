@@ -1,8 +1,8 @@
 /** Hooks that save a round trip: they remember each connection's tenant by its id, and set only a different one. */
 import { expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
-import type { Servers } from '../servers.js'
-import type { HookTable } from './hook-table.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
+import type { Servers } from '../servers.ts'
+import type { HookTable } from './hook-table.ts'
 
 export function testRemembering<Orm>(servers: Servers, table: HookTable<Orm>): void {
   const { sql } = servers

@@ -1,7 +1,7 @@
 import { QueryTypes, Sequelize } from 'sequelize'
-import { attach } from '../../../src/orm/sequelize/index.js'
-import { REPLICA, type Servers } from '../servers.js'
-import { always, type Hook, type HookTable, member, onArgument, onResult, type Use } from './hook-table.js'
+import { attach } from '../../../src/orm/sequelize/index.ts'
+import { REPLICA, type Servers } from '../servers.ts'
+import { always, type Hook, type HookTable, member, onArgument, onResult, type Use } from './hook-table.ts'
 
 const onHook = (name: string) => ({
   name: `hook ${name}`,

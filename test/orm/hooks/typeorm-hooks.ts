@@ -1,8 +1,8 @@
 import { DataSource } from 'typeorm'
-import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
-import { attach } from '../../../src/orm/typeorm/index.js'
-import { REPLICA, type Servers } from '../servers.js'
-import { always, type Hook, type HookTable, onEvent, onResult, patch, type Use } from './hook-table.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.ts'
+import { attach } from '../../../src/orm/typeorm/index.ts'
+import { REPLICA, type Servers } from '../servers.ts'
+import { always, type Hook, type HookTable, onEvent, onResult, patch, type Use } from './hook-table.ts'
 
 /** A patch of a pool's method that calls back with a connection. */
 function onCallback(path: string) {

@@ -5,11 +5,11 @@ import { setImmediate } from 'node:timers/promises'
 import type { Knex } from 'knex'
 import { DataTypes, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource, EntitySchema } from 'typeorm'
-import type { AttachedDatabase, AttachOptions } from '../../../src/orm/attach/contract/options.js'
-import { attach as attachKnex } from '../../../src/orm/knex/index.js'
-import { attach as attachSequelize } from '../../../src/orm/sequelize/index.js'
-import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
-import type { Engine } from '../../rules/table/servers.js'
+import type { AttachedDatabase, AttachOptions } from '../../../src/orm/attach/contract/options.ts'
+import { attach as attachKnex } from '../../../src/orm/knex/index.ts'
+import { attach as attachSequelize } from '../../../src/orm/sequelize/index.ts'
+import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.ts'
+import type { Engine } from '../../rules/table/servers.ts'
 
 const require = createRequire(import.meta.url)
 

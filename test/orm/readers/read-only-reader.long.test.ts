@@ -2,12 +2,12 @@
 import { QueryTypes, type Sequelize } from 'sequelize'
 import type { DataSource } from 'typeorm'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { describeRule, newId, REPLICA } from '../../rules/table/index.js'
-import { NEVER_STUCK, SECRET } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
-import { startPgBouncer } from '../../support/pgbouncer.js'
-import { inSession } from '../servers.js'
-import { type Connection, type Instance, type InstanceConfig, ORMS } from './instances.js'
+import { describeRule, newId, REPLICA } from '../../rules/table/index.ts'
+import { NEVER_STUCK, SECRET } from '../../support/database.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
+import { startPgBouncer } from '../../support/pgbouncer.ts'
+import { inSession } from '../servers.ts'
+import { type Connection, type Instance, type InstanceConfig, ORMS } from './instances.ts'
 
 const SET_READ_ONLY = { postgres: 'SET default_transaction_read_only = on', mysql: 'SET SESSION TRANSACTION READ ONLY' }
 const PURGE = {

@@ -1,9 +1,9 @@
 /** Writes and reads while the authority has not answered, names an unknown server, or is overruled. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { configOf, openWaiting, until } from '../../support/database.js'
-import { failure, settled } from '../../support/failover.js'
+import { Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { configOf, openWaiting, until } from '../../support/database.ts'
+import { failure, settled } from '../../support/failover.ts'
 
 const FAST = { pollIntervalMs: 50, pollTimeoutMs: 5_000 }
 

@@ -1,14 +1,14 @@
 /** An address that always leads to the primary decides, as a virtual IP or a `-rw` service does: here a proxy on real servers. */
 
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
-import { failure, settled } from '../../support/failover.js'
-import { partsOf } from '../../support/inside.js'
-import { BEYOND_PATIENCE_MS } from '../../support/patience.js'
-import { killPrimary, promoteBesidePrimary } from '../../support/promotion.js'
-import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.ts'
+import { failure, settled } from '../../support/failover.ts'
+import { partsOf } from '../../support/inside.ts'
+import { BEYOND_PATIENCE_MS } from '../../support/patience.ts'
+import { killPrimary, promoteBesidePrimary } from '../../support/promotion.ts'
+import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const FAST = { pollIntervalMs: 50, pollTimeoutMs: 5_000 }

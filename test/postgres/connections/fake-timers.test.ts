@@ -1,8 +1,8 @@
 /** An application's test installs fake timers while a connection rests in the driver's pool, under a real idle timer. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting } from '../../support/database.js'
-import { freezableClock } from '../../support/freezable-clock.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting } from '../../support/database.ts'
+import { freezableClock } from '../../support/freezable-clock.ts'
 
 const HOUR = 3_600_000
 let cluster: Cluster

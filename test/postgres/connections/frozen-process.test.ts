@@ -1,11 +1,11 @@
 /** A serverless platform freezes the process between requests. Meanwhile a gateway forgets the idle connections. */
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { listen } from '../../core/fixtures.js'
-import { openWaiting, portOf, until, withPort } from '../../support/database.js'
-import { freezableClock } from '../../support/freezable-clock.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { listen } from '../../core/fixtures.ts'
+import { openWaiting, portOf, until, withPort } from '../../support/database.ts'
+import { freezableClock } from '../../support/freezable-clock.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
 
 const BIND = 'B'.charCodeAt(0)
 const MINUTE = 60_000

@@ -1,11 +1,11 @@
 /** Rule 7 on a real cluster: limits make reads wait for their turn, and nobody takes everybody's. */
 import { setMaxListeners } from 'node:events'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
-import { tokenExchange } from '../../../src/http/index.js'
-import { fastest, primary, replica } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
+import { tokenExchange } from '../../../src/http/index.ts'
+import { fastest, primary, replica } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
 
 let cluster: Cluster
 let db: Tidemark

@@ -1,9 +1,9 @@
 /** The driver's `query_timeout` ends one statement, and nothing else. A lock makes statements slow for as long as a test wants. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
 
 const LIMIT_MS = 1_500
 const TIMED_OUT = 'Query read timeout'

@@ -1,9 +1,9 @@
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
-import { VirtualClock } from '../../../src/core/support/virtual-clock.js'
-import { SharedConnection } from '../../../src/engines/postgres/driver/shared-connection.js'
-import { startCluster } from '../../../src/testing/index.js'
-import { until } from '../../support/database.js'
+import { VirtualClock } from '../../../src/core/support/virtual-clock.ts'
+import { SharedConnection } from '../../../src/engines/postgres/driver/shared-connection.ts'
+import { startCluster } from '../../../src/testing/index.ts'
+import { until } from '../../support/database.ts'
 
 test('look-ups share a connection, until it is idle for a second, is ended, or hangs', async () => {
   const cluster = await startCluster({ replicas: 0 })

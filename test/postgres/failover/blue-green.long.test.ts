@@ -1,11 +1,11 @@
 /** After a major upgrade, the same addresses lead to a new system. */
 
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { changed, clientOf, proxyOf } from '../../proxy/fixtures.js'
-import { portOf, SECRET, until, withPort } from '../../support/database.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
+import { tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { changed, clientOf, proxyOf } from '../../proxy/fixtures.ts'
+import { portOf, SECRET, until, withPort } from '../../support/database.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
 
 const SAVE = 'INSERT INTO notes VALUES ($1)'
 const FIND = 'SELECT body FROM notes WHERE body = $1'

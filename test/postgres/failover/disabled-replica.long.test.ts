@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import { startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
 
 test('a replica with hot_standby = off serves no reads, and can still become the primary', async () => {
   await using cluster = await startCluster({ replicas: 1 })

@@ -1,11 +1,11 @@
 /** Nodes that restart, crash, fall silent or are cut off under load: nobody misses a write, nobody hangs, and they are used again. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { singleReplica } from '../../../src/core/routing/single-replica.js'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { primary, replica } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { failure, type Load, load, settled, type Tally } from '../../support/failover.js'
+import { singleReplica } from '../../../src/core/routing/single-replica.ts'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { primary, replica } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { failure, type Load, load, settled, type Tally } from '../../support/failover.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes WHERE body = $1'

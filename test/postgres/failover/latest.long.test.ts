@@ -1,12 +1,12 @@
 /** The guarantee `latest` on real servers, through a failover and through a pooler. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.js'
-import { fastest, stale } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
-import { killPrimary } from '../../support/promotion.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.ts'
+import { fastest, stale } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.ts'
+import { killPrimary } from '../../support/promotion.ts'
 
 async function started(replicas: number): Promise<Cluster> {
   const cluster = await startCluster({ replicas, settings: { autovacuum: 'off' } })

@@ -1,12 +1,12 @@
 /** The log of an application while its servers fail: exactly the lines that an operator needs, each once. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
-import { systemClock } from '../../../src/core/support/clock.js'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { settled } from '../../support/failover.js'
+import { systemClock } from '../../../src/core/support/clock.ts'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { settled } from '../../support/failover.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 

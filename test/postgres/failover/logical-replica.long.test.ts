@@ -1,11 +1,11 @@
 /** A list of servers in any order has the primary and a logical replica, which accepts writes too: who gets them? */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { tidemark } from '../../../src/engines/postgres/index.js'
-import { openProxy } from '../../../src/proxy/open-proxy.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { RawClient } from '../../proxy/raw-client.js'
-import { portOf } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
+import { tidemark } from '../../../src/engines/postgres/index.ts'
+import { openProxy } from '../../../src/proxy/open-proxy.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { RawClient } from '../../proxy/raw-client.ts'
+import { portOf } from '../../support/database.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
 
 const SAVE = "INSERT INTO orders DEFAULT VALUES RETURNING current_setting('port') AS port"
 

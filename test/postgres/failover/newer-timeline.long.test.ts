@@ -3,12 +3,12 @@
  * primary still runs. What the old primary shows must never pass for what the token asks for.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import { NoPrimaryError, type PostgresSession, type Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { NotServedError, primary, replica, wait } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { collect, failure, settled } from '../../support/failover.js'
-import { promoteBesidePrimary } from '../../support/promotion.js'
+import { NoPrimaryError, type PostgresSession, type Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { NotServedError, primary, replica, wait } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { collect, failure, settled } from '../../support/failover.ts'
+import { promoteBesidePrimary } from '../../support/promotion.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes'

@@ -1,10 +1,10 @@
 /** Standbys that are not told of a failover: reads of nobody's session must not show their past for ever. */
 import { afterEach, expect, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { settled } from '../../support/failover.js'
-import { killPrimary } from '../../support/promotion.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { settled } from '../../support/failover.ts'
+import { killPrimary } from '../../support/promotion.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes WHERE body = $1'

@@ -1,10 +1,10 @@
 /** While there is no primary, and after: who can be served is, everybody else is told within the budget, and writes resume. */
 import { afterEach, expect, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { type Ladder, NotReadyError, NotServedError, notReady, primary, replica, stale, wait } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { failure, load, settled } from '../../support/failover.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { type Ladder, NotReadyError, NotServedError, notReady, primary, replica, stale, wait } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { failure, load, settled } from '../../support/failover.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const BODIES = 'SELECT body FROM notes ORDER BY body'

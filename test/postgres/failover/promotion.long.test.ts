@@ -2,10 +2,10 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { rm } from 'node:fs/promises'
 import { afterEach, expect, test } from 'vitest'
-import { NoPrimaryError, type Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until, warm } from '../../support/database.js'
-import { killPrimary } from '../../support/promotion.js'
+import { NoPrimaryError, type Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase, until, warm } from '../../support/database.ts'
+import { killPrimary } from '../../support/promotion.ts'
 
 let cluster: Cluster
 let db: Tidemark

@@ -1,10 +1,10 @@
 /** After a clean switchover, logins take over a second, as when a whole fleet reconnects. No read may report a lost write. */
 import { expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { clientOf, proxyOf } from '../../proxy/fixtures.js'
-import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { clientOf, proxyOf } from '../../proxy/fixtures.ts'
+import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
 
 const LOGIN_MS = 1_500
 const SAVE = 'INSERT INTO notes VALUES ($1)'

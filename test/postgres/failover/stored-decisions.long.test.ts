@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { storeDecision, tidyDecisions } from '../../../src/engines/postgres/connections/internal/store-decision.js'
-import { parseStored, STORED } from '../../../src/engines/postgres/server/decisions.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import { storeDecision, tidyDecisions } from '../../../src/engines/postgres/connections/internal/store-decision.ts'
+import { parseStored, STORED } from '../../../src/engines/postgres/server/decisions.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
 
 /** An older release stores decision 3 as the large object `DECISION + 3`, and the timeline 2.001 as `RENUMBERING_2_001`. */
 const DECISION = 1_953_064_000

@@ -2,16 +2,16 @@
 import { appendFile } from 'node:fs/promises'
 import pg from 'pg'
 import { afterEach, expect, test } from 'vitest'
-import { systemClock } from '../../../src/core/support/clock.js'
+import { systemClock } from '../../../src/core/support/clock.ts'
 import {
   parseTimelineHistory,
   readTimelineHistory,
   type TimelineHistory,
-} from '../../../src/engines/postgres/connections/internal/timeline-history.js'
-import type { Driver } from '../../../src/engines/postgres/driver/driver.js'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { until } from '../../support/database.js'
+} from '../../../src/engines/postgres/connections/internal/timeline-history.ts'
+import type { Driver } from '../../../src/engines/postgres/driver/driver.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { until } from '../../support/database.ts'
 
 const TIMEOUT_MS = 10_000
 let cluster: Cluster

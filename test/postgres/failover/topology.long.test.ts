@@ -1,10 +1,10 @@
 /** A standby of a standby whose upstream is promoted, and a primary that takes no more connections. */
 import pg from 'pg'
 import { afterEach, expect, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { failure, settled } from '../../support/failover.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { failure, settled } from '../../support/failover.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const BODIES = 'SELECT body FROM notes ORDER BY body'

@@ -1,11 +1,11 @@
 /** Two database objects share a browser's cookies, and only one of them reads after a failover. */
 import express from 'express'
 import { expect, onTestFinished, test } from 'vitest'
-import { readYourWrites } from '../../../src/http/express.js'
-import { startCluster } from '../../../src/testing/index.js'
-import { listen } from '../../docs/two-pools/guide.js'
-import { Browser } from '../../examples/browser.js'
-import { openWaiting, until } from '../../support/database.js'
+import { readYourWrites } from '../../../src/http/express.ts'
+import { startCluster } from '../../../src/testing/index.ts'
+import { listen } from '../../docs/two-pools/guide.ts'
+import { Browser } from '../../examples/browser.ts'
+import { openWaiting, until } from '../../support/database.ts'
 
 test('the object that only writes does not bring a lost write back into the cookies', async () => {
   const cluster = await startCluster({ replicas: 1 })

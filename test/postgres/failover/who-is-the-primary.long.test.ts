@@ -1,11 +1,11 @@
 /** Promotions as they really happen, by mistake too: who gets the writes, and what an operator is told. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { failure, settled } from '../../support/failover.js'
-import { killPrimary, untilLeading } from '../../support/promotion.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { failure, settled } from '../../support/failover.ts'
+import { killPrimary, untilLeading } from '../../support/promotion.ts'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const FAST = { pollIntervalMs: 50, pollTimeoutMs: 500, connectTimeoutMs: 1_000 }

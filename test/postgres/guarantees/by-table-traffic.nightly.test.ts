@@ -6,12 +6,12 @@ import { randomInt } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
-import { tidemark } from '../../../src/engines/postgres/index.js'
-import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
-import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.js'
-import { openProxy } from '../../../src/proxy/open-proxy.js'
-import { startCluster } from '../../../src/testing/index.js'
-import { PATIENCE_MS } from '../../support/patience.js'
+import { tidemark } from '../../../src/engines/postgres/index.ts'
+import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.ts'
+import { openProxy } from '../../../src/proxy/open-proxy.ts'
+import { startCluster } from '../../../src/testing/index.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
 
 const WRITERS = [0, 1, 2, 3, 4, 5, 6, 7]
 const WRITES_EACH = 30

@@ -6,12 +6,12 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { PostgresNode } from '../../../src/engines/postgres/connections/postgres-node.js'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { fencedCache, memoryCacheStore, type Outcome, primary, replica, sessionCache, wait } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until, warm } from '../../support/database.js'
-import { inside } from '../../support/inside.js'
+import { PostgresNode } from '../../../src/engines/postgres/connections/postgres-node.ts'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { fencedCache, memoryCacheStore, type Outcome, primary, replica, sessionCache, wait } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase, until, warm } from '../../support/database.ts'
+import { inside } from '../../support/inside.ts'
 
 const READ = 'SELECT n FROM counter'
 /** Waits for a replica however busy the machine is. */

@@ -4,11 +4,11 @@
  * A row keeps all numbers that were ever written under its key. So a missing write stays visible, and the next write cannot hide it.
  */
 
-import { NotAppliedError } from '../../../src/core/routing/write-policy.js'
-import { rerouteReasonOf } from '../../../src/engines/postgres/driver/driver-errors.js'
-import { NoPrimaryError, type PostgresSession, type Tidemark } from '../../../src/engines/postgres/index.js'
-import { NotServedError } from '../../../src/index.js'
-import type { Tally } from './tally.js'
+import { NotAppliedError } from '../../../src/core/routing/write-policy.ts'
+import { rerouteReasonOf } from '../../../src/engines/postgres/driver/driver-errors.ts'
+import { NoPrimaryError, type PostgresSession, type Tidemark } from '../../../src/engines/postgres/index.ts'
+import { NotServedError } from '../../../src/index.ts'
+import type { Tally } from './tally.ts'
 
 export const SCHEMA = 'CREATE TABLE written (key text PRIMARY KEY, ns int[] NOT NULL)'
 /** Returns the same rows as a read of the key, so that a session cache can keep them. */

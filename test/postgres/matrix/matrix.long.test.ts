@@ -4,9 +4,9 @@
  * or fails openly. The control asks for nothing, and does miss writes.
  */
 import { afterAll, describe, expect, test } from 'vitest'
-import { IS_NIGHTLY } from '../../support/nightly.js'
-import { type Cell, type Column, type Lag, PATTERN_NAMES, PHASES, PRESET_NAMES, runColumn } from './column.js'
-import { type Tally, tableOf, total } from './tally.js'
+import { IS_NIGHTLY } from '../../support/nightly.ts'
+import { type Cell, type Column, type Lag, PATTERN_NAMES, PHASES, PRESET_NAMES, runColumn } from './column.ts'
+import { type Tally, tableOf, total } from './tally.ts'
 
 const LAGS: readonly Lag[] = IS_NIGHTLY ? [0, 100, 1_000, 'paused'] : [100, 'paused']
 const columns = new Map<Lag, Column>()

@@ -1,8 +1,8 @@
 /** The ways in which an author writes and reads its own writes. */
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { tokenExchange } from '../../../src/http/exchange.js'
-import { Author } from './author.js'
-import type { Tally } from './tally.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { tokenExchange } from '../../../src/http/exchange.ts'
+import { Author } from './author.ts'
+import type { Tally } from './tally.ts'
 
 /** Two routers of one deployment. */
 export interface Routers {

@@ -1,13 +1,13 @@
 /** A promotion that loses writes, while workloads run. */
 import { setImmediate } from 'node:timers/promises'
 import { inspect } from 'node:util'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import type { Cluster } from '../../../src/testing/index.js'
-import { until } from '../../support/database.js'
-import { untilLeading } from '../../support/promotion.js'
-import { hasPrimary } from './author.js'
-import type { Routers, Workload } from './patterns.js'
-import type { Tally } from './tally.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import type { Cluster } from '../../../src/testing/index.ts'
+import { until } from '../../support/database.ts'
+import { untilLeading } from '../../support/promotion.ts'
+import { hasPrimary } from './author.ts'
+import type { Routers, Workload } from './patterns.ts'
+import type { Tally } from './tally.ts'
 
 /**
  * The stages: replicas receive; replicas receive nothing, so acknowledged writes will be lost; the primary dies and a replica is

@@ -1,14 +1,14 @@
 /** The canary on a real cluster: it sees what a broken fence does, and does no harm when its database cannot answer. */
 
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
-import { NodePosition } from '../../../src/core/node/node-position.js'
-import { defineRung } from '../../../src/core/routing/ladder.js'
-import type { CanaryOptions, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import type { CanaryResult } from '../../../src/index.js'
-import { Position, replica, stale } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { type Collected, collect } from '../../support/failover.js'
+import { NodePosition } from '../../../src/core/node/node-position.ts'
+import { defineRung } from '../../../src/core/routing/ladder.ts'
+import type { CanaryOptions, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import type { CanaryResult } from '../../../src/index.ts'
+import { Position, replica, stale } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { type Collected, collect } from '../../support/failover.ts'
 
 const TABLE = 'tidemark_canary'
 

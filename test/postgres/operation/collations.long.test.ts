@@ -1,10 +1,10 @@
 /** A replica whose libraries sort text differently serves reads only while the database uses none of their collations. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { portOf, until, withPort } from '../../support/database.js'
-import { PATIENT } from '../../support/objects-page.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
+import { tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { portOf, until, withPort } from '../../support/database.ts'
+import { PATIENT } from '../../support/objects-page.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
 
 let cluster: Cluster
 let same: number

@@ -1,12 +1,12 @@
 /** Configurations as people write them, on real servers. `src/engines/postgres/node-specs.test.ts` has the parsing. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
-import { primary } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { portOf, SECRET, until, withPort } from '../../support/database.js'
-import { whilePaused } from '../../support/replicas.js'
-import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
+import { primary } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { portOf, SECRET, until, withPort } from '../../support/database.ts'
+import { whilePaused } from '../../support/replicas.ts'
+import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.ts'
 
 const SAVE = 'INSERT INTO notes VALUES ($1)'
 const FIND = 'SELECT body FROM notes WHERE body = $1'

@@ -1,11 +1,11 @@
 /** What a dry run predicts and advises for transactions that set their user, and then read under row-level security. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { MIN_READS } from '../../../src/core/dry-run/dry-run-result.js'
-import { startProxy } from '../../../src/proxy/in-process.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting } from '../../support/database.js'
-import { collect } from '../../support/failover.js'
+import { MIN_READS } from '../../../src/core/dry-run/dry-run-result.ts'
+import { startProxy } from '../../../src/proxy/in-process.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting } from '../../support/database.ts'
+import { collect } from '../../support/failover.ts'
 
 const SETTINGS = {
   'SET LOCAL': { text: "SET LOCAL app.name = 'ann'" },

@@ -1,9 +1,9 @@
 /** Nodes join and leave while everything runs; quorums hold through it or the change is refused. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { appliedOn, primary, quorum } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting } from '../../support/database.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { appliedOn, primary, quorum } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting } from '../../support/database.ts'
 
 let cluster: Cluster
 const SAVE = 'INSERT INTO notes (n) VALUES ($1)'

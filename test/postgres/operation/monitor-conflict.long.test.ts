@@ -1,9 +1,9 @@
 /** A standby may cancel the monitor's queries like any others, when they conflict with recovery. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
-import { onReplica } from '../../support/replicas.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
+import { onReplica } from '../../support/replicas.ts'
 
 /** While `gate` has a row, the monitor's queries on the standby hold a lock on it, and never end. */
 const SCHEMA = `

@@ -4,16 +4,16 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { runCommandLine } from '../../../src/cli/command-line.js'
-import { Terminal } from '../../../src/cli/terminal.js'
-import { storeDecision } from '../../../src/engines/postgres/connections/internal/store-decision.js'
-import { postgresTokenStore, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
-import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
-import { publicationsOfNewTable } from '../../../src/engines/postgres/tables/publications.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { postgres } from '../../../src/verify/engines/postgres.js'
-import { portOf, withPort } from '../../support/database.js'
-import { collect } from '../../support/failover.js'
+import { runCommandLine } from '../../../src/cli/command-line.ts'
+import { Terminal } from '../../../src/cli/terminal.ts'
+import { storeDecision } from '../../../src/engines/postgres/connections/internal/store-decision.ts'
+import { postgresTokenStore, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
+import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.ts'
+import { publicationsOfNewTable } from '../../../src/engines/postgres/tables/publications.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { postgres } from '../../../src/verify/engines/postgres.ts'
+import { portOf, withPort } from '../../support/database.ts'
+import { collect } from '../../support/failover.ts'
 import {
   CREATE_APP,
   createAllObjects,
@@ -24,8 +24,8 @@ import {
   PATIENT,
   REMOVAL,
   runSql,
-} from '../../support/objects-page.js'
-import { PATIENCE_MS } from '../../support/patience.js'
+} from '../../support/objects-page.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
 
 let cluster: Cluster
 

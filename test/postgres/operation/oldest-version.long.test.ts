@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
-import { collationsQuery } from '../../../src/engines/postgres/server/collations.js'
-import { SECRET, until } from '../../support/database.js'
+import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
+import { collationsQuery } from '../../../src/engines/postgres/server/collations.ts'
+import { SECRET, until } from '../../support/database.ts'
 
 const BIN = process.env.TIDEMARK_OTHER_BIN ?? join(import.meta.dirname, '../../../.tmp/postgresql-13/bin')
 const USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : undefined

@@ -7,23 +7,23 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { DEFAULT_LADDER } from '../../../src/core/routing/fastest.js'
-import { singleReplica } from '../../../src/core/routing/single-replica.js'
-import { destroy } from '../../../src/engines/postgres/driver/driver.js'
+import { DEFAULT_LADDER } from '../../../src/core/routing/fastest.ts'
+import { singleReplica } from '../../../src/core/routing/single-replica.ts'
+import { destroy } from '../../../src/engines/postgres/driver/driver.ts'
 import {
   type PostgresSession,
   postgresTokenStore,
   type Tidemark,
   type TidemarkConfig,
-} from '../../../src/engines/postgres/index.js'
-import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
-import { tokenExchange } from '../../../src/http/index.js'
-import type { Events } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until } from '../../support/database.js'
-import { failure } from '../../support/failover.js'
-import { type PgBouncer, pgBouncerMissing, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
-import { tlsMissing, tlsOnly } from '../../support/tls-only.js'
+} from '../../../src/engines/postgres/index.ts'
+import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { tokenExchange } from '../../../src/http/index.ts'
+import type { Events } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until } from '../../support/database.ts'
+import { failure } from '../../support/failover.ts'
+import { type PgBouncer, pgBouncerMissing, type Settings, startPgBouncer } from '../../support/pgbouncer.ts'
+import { tlsMissing, tlsOnly } from '../../support/tls-only.ts'
 
 if (pgBouncerMissing !== undefined) console.warn(`test/postgres/poolers/pgbouncer.long.test.ts: ${pgBouncerMissing}`)
 

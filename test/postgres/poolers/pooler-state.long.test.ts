@@ -3,13 +3,13 @@
 import { Socket } from 'node:net'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { systemClock } from '../../../src/core/support/clock.js'
-import { probePoolMode } from '../../../src/engines/postgres/connections/identify/pool-mode.js'
-import type { TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, portOf, until } from '../../support/database.js'
-import { partsOf } from '../../support/inside.js'
-import { pgBouncerMissing, pgBouncerTracksStatements, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
+import { systemClock } from '../../../src/core/support/clock.ts'
+import { probePoolMode } from '../../../src/engines/postgres/connections/identify/pool-mode.ts'
+import type { TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, portOf, until } from '../../support/database.ts'
+import { partsOf } from '../../support/inside.ts'
+import { pgBouncerMissing, pgBouncerTracksStatements, type Settings, startPgBouncer } from '../../support/pgbouncer.ts'
 
 if (pgBouncerMissing !== undefined) console.warn(`test/postgres/poolers/pooler-state.long.test.ts: ${pgBouncerMissing}`)
 

@@ -1,11 +1,11 @@
 /** The application's user has the privileges of `tidemark grants`, and switches to a role without them, as for row-level security. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { BARE, DIMENSIONS } from '../../../proof/environments/environments.js'
-import { Network } from '../../../proof/environments/network.js'
-import { whyMissing } from '../../../proof/environments/programs.js'
-import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting } from '../../support/database.js'
+import { BARE, DIMENSIONS } from '../../../proof/environments/environments.ts'
+import { Network } from '../../../proof/environments/network.ts'
+import { whyMissing } from '../../../proof/environments/programs.ts'
+import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting } from '../../support/database.ts'
 
 const SAVE = 'INSERT INTO notes VALUES ($1)'
 const FIND = 'SELECT current_user::text AS role, count(*)::int AS count FROM notes WHERE id = $1'

@@ -6,9 +6,9 @@ import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
-import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 
 const TABLE = `SET ROLE owner; CREATE TABLE notes AS SELECT 'kept' AS body; GRANT SELECT ON notes TO app; RESET ROLE`
 const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/reference/procedures.md'), 'utf8')

@@ -1,10 +1,10 @@
 /** A single write and the query for its position travel as one request. To its caller it is a write like any other. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
-import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase } from '../../support/database.js'
+import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase } from '../../support/database.ts'
 
 const INSERT = 'INSERT INTO notes (body) VALUES ($1) RETURNING id, xmin::text AS xid'
 

@@ -5,10 +5,10 @@
 import net from 'node:net'
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { appliedOn } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase } from '../../support/database.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { appliedOn } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase } from '../../support/database.ts'
 
 let cluster: Cluster
 beforeAll(async () => {

@@ -1,9 +1,9 @@
 /** Rules of `driver/plan.ts` that no other test shows. `npm run mutants` shows that a test fails without its rule. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { appliedOn, primary } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting } from '../../support/database.js'
-import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
+import { appliedOn, primary } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting } from '../../support/database.ts'
+import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.ts'
 
 // The catalog does not show that `drawn` writes.
 const SCHEMA = `

@@ -1,9 +1,9 @@
 /** A named statement gives the columns that it would give with the driver alone, also after they have changed. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase } from '../../support/database.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase } from '../../support/database.ts'
 
 let cluster: Cluster
 let db: Tidemark

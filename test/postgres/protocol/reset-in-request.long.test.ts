@@ -1,7 +1,7 @@
 /** The reset after a write with a trigger travels in the write's request. The next user finds nothing that the trigger left. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase } from '../../support/database.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase } from '../../support/database.ts'
 
 let cluster: Cluster
 beforeAll(async () => {

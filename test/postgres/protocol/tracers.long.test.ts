@@ -1,10 +1,10 @@
 /** Each way in which a tracer can add a comment to a query. `proof/environments` has the real tracers. */
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { quorum } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting } from '../../support/database.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { quorum } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting } from '../../support/database.ts'
 
 type Query = { text: string } & Record<string, unknown>
 type AddComment = (query: Query, text: string) => object

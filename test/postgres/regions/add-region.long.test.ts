@@ -1,9 +1,9 @@
 /** The steps by which examples/regions/README.md adds a region, from one to two and from two to three, while users write. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
-import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { SECRET } from '../../support/database.js'
+import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
+import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { SECRET } from '../../support/database.ts'
 
 const NAMES = ['eu', 'us', 'ap'] as const
 type Name = (typeof NAMES)[number]

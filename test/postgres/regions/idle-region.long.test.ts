@@ -1,12 +1,12 @@
 /** A user on a new device may have written anywhere. So each region is asked, also one that has not written for long. */
 import { Registry } from 'prom-client'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
-import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
-import { appliedOn, COMMITTED } from '../../../src/index.js'
-import { prometheus } from '../../../src/observe/index.js'
-import { type Regions, startRegions } from '../../../src/testing/index.js'
-import { SECRET } from '../../support/database.js'
+import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
+import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.ts'
+import { appliedOn, COMMITTED } from '../../../src/index.ts'
+import { prometheus } from '../../../src/observe/index.ts'
+import { type Regions, startRegions } from '../../../src/testing/index.ts'
+import { SECRET } from '../../support/database.ts'
 
 let regions: Regions
 let db: Tidemark

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { tidemark } from '../../../src/engines/postgres/index.js'
-import { startCluster } from '../../../src/testing/index.js'
-import { SECRET } from '../../support/database.js'
+import { tidemark } from '../../../src/engines/postgres/index.ts'
+import { startCluster } from '../../../src/testing/index.ts'
+import { SECRET } from '../../support/database.ts'
 
 test('without the table of positions, the start fails with the SQL to run', async () => {
   await using cluster = await startCluster({ replicas: 0 })

@@ -1,9 +1,9 @@
 /** Routers prefer their own region; a session that roams keeps its guarantee; what is nearer, a short wait or another region. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { primary, replica } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until, warm } from '../../support/database.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { primary, replica } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase, until, warm } from '../../support/database.ts'
 
 let cluster: Cluster
 const SAVE = 'INSERT INTO notes (n) VALUES ($1)'

@@ -1,6 +1,6 @@
 /** The steps by which examples/regions/README.md repairs a conflict that has stopped the replication between two regions. */
 import { expect, test } from 'vitest'
-import { startRegions } from '../../../src/testing/index.js'
+import { startRegions } from '../../../src/testing/index.ts'
 
 const SCHEMA = 'CREATE TABLE photos (id int PRIMARY KEY, caption text); CREATE PUBLICATION photos FOR TABLE photos'
 

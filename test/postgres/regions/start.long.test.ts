@@ -2,12 +2,12 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
-import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
-import { tokenExchange } from '../../../src/http/exchange.js'
-import { type Regions, startRegions } from '../../../src/testing/index.js'
-import { compiledTree } from '../../support/compiled-tree.js'
-import { SECRET } from '../../support/database.js'
+import { Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
+import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.ts'
+import { tokenExchange } from '../../../src/http/exchange.ts'
+import { type Regions, startRegions } from '../../../src/testing/index.ts'
+import { compiledTree } from '../../support/compiled-tree.ts'
+import { SECRET } from '../../support/database.ts'
 
 const SCHEMA = `CREATE TABLE photos (id int PRIMARY KEY); CREATE PUBLICATION photos FOR TABLE photos; ${CREATE_REGION_TABLE}
   CREATE ROLE app LOGIN PASSWORD 'app'; GRANT pg_monitor TO app; GRANT SELECT ON tidemark_regions TO app`

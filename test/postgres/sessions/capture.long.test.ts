@@ -3,12 +3,12 @@
  * opens on a system that falls idle right after.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
-import { replica, wait } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, portOf, until, withPort } from '../../support/database.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
+import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { replica, wait } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, portOf, until, withPort } from '../../support/database.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
 
 let cluster: Cluster
 let db: Tidemark

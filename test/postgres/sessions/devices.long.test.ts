@@ -1,10 +1,10 @@
 /** One user with several devices and processes. Through a shared token store, each device sees the writes of the others. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { memoryTokenStore, type TokenStore } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until, warm } from '../../support/database.js'
+import { postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { memoryTokenStore, type TokenStore } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase, until, warm } from '../../support/database.ts'
 
 let cluster: Cluster
 const SAVE = 'INSERT INTO notes (author, n) VALUES ($1, $2)'

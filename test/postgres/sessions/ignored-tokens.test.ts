@@ -1,7 +1,7 @@
 /** A token that `db.session()` ignores by a mistake of the program reaches the operator's log. No server is needed. */
 import { expect, onTestFinished, test } from 'vitest'
-import { Tidemark } from '../../../src/engines/postgres/index.js'
-import { tokenExchange } from '../../../src/http/exchange.js'
+import { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { tokenExchange } from '../../../src/http/exchange.ts'
 
 function open(secret = 'a secret for tests only') {
   const lines: string[] = []

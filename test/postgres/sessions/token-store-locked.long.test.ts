@@ -1,9 +1,9 @@
 /** A token store that can be read and not written: somebody has locked its table. */
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { postgresTokenStore, type Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import { postgresTokenStore, type Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
 
 const SAVE = 'INSERT INTO notes (author, n) VALUES ($1, $2)'
 const LATEST = 'SELECT coalesce(max(n), 0)::int AS n FROM notes WHERE author = $1'

@@ -1,11 +1,11 @@
 /** Tokens that arrive in any order, late or twice, and tokens of a later release, on real servers. */
 import { createHmac } from 'node:crypto'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { SIGNATURE_BYTES } from '../../../src/core/token/layout.js'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { primary, replica } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, SECRET, until, warm } from '../../support/database.js'
+import { SIGNATURE_BYTES } from '../../../src/core/token/layout.ts'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { primary, replica } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase, SECRET, until, warm } from '../../support/database.ts'
 
 const READ = 'SELECT body FROM notes ORDER BY body'
 

@@ -1,10 +1,10 @@
 /** Nobody waits for WAL that nobody flushes. The WAL writer is stopped, so only Tidemark can flush. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { primary, replica } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { primary, replica } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
 
 const ADD = 'INSERT INTO items DEFAULT VALUES'
 const ADD_ASYNCHRONOUSLY = `BEGIN; SET LOCAL synchronous_commit = off; ${ADD}; COMMIT`

@@ -2,10 +2,10 @@
 import { sql } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { NoSessionError, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
-import { tokenExchange } from '../../../src/http/exchange.js'
-import { primary } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { NoSessionError, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
+import { tokenExchange } from '../../../src/http/exchange.ts'
+import { primary } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 
 const WRITE = "insert into notes values ('private words')"
 let cluster: Cluster

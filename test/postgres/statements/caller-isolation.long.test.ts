@@ -3,11 +3,11 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import type { Events } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
-import { onReplica } from '../../support/replicas.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import type { Events } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { onReplica } from '../../support/replicas.ts'
 
 /** These functions and operators write, and have common names. One schema is only in some search paths, the other is in all. */
 const NAMESAKES = [

@@ -1,11 +1,11 @@
 /** A replica computes the catalog's fingerprint in the primary's place, but only while it has the primary's commits. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { NameList } from '../../../src/engines/postgres/statement/index.js'
-import { fingerprintSelect } from '../../../src/engines/postgres/statement/watch/fingerprint-query.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { changed, clientOf, proxyOf, servedBy } from '../../proxy/fixtures.js'
-import { NEVER_STUCK, openDatabase } from '../../support/database.js'
-import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../../support/patience.js'
+import { NameList } from '../../../src/engines/postgres/statement/index.ts'
+import { fingerprintSelect } from '../../../src/engines/postgres/statement/watch/fingerprint-query.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { changed, clientOf, proxyOf, servedBy } from '../../proxy/fixtures.ts'
+import { NEVER_STUCK, openDatabase } from '../../support/database.ts'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../../support/patience.ts'
 
 const SCHEMA = `
   CREATE EXTENSION pg_stat_statements;

@@ -4,10 +4,10 @@
  */
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { readCatalog } from '../../../proof/fuzz/sql/read-catalog.js'
-import { buildCatalog, loadParser, StatementCache } from '../../../src/engines/postgres/statement/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { type FakeClock, faketimeMissing, restartWithClock } from '../../support/fake-clock.js'
+import { readCatalog } from '../../../proof/fuzz/sql/read-catalog.ts'
+import { buildCatalog, loadParser, StatementCache } from '../../../src/engines/postgres/statement/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { type FakeClock, faketimeMissing, restartWithClock } from '../../support/fake-clock.ts'
 
 /** These differ from call to call on any server. */
 const RANDOM = /^(random|random_normal|array_shuffle|array_sample|gen_random_uuid|uuidv4)$/

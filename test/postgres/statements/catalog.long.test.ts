@@ -3,12 +3,12 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { appliedOn, primary, replica } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { withClient } from '../../pool/setup.js'
-import { openWaiting, until } from '../../support/database.js'
-import { onReplica } from '../../support/replicas.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
+import { appliedOn, primary, replica } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { withClient } from '../../pool/setup.ts'
+import { openWaiting, until } from '../../support/database.ts'
+import { onReplica } from '../../support/replicas.ts'
 
 let cluster: Cluster
 let db: Tidemark

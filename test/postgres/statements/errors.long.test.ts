@@ -2,12 +2,12 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
-import { ConfigurationError, type Events } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
+import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { ConfigurationError, type Events } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, SECRET, until, withPort } from '../../support/database.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
 
 let cluster: Cluster
 let db: Tidemark

@@ -1,10 +1,10 @@
 /** Statements that are too long, too deeply nested or too new for the parser, in the library and through the proxy. */
 import { startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { clientOf } from '../../proxy/fixtures.js'
-import { openWaiting, portOf, until, withPort } from '../../support/database.js'
-import { tcpProxy } from '../../support/tcp-proxy.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { clientOf } from '../../proxy/fixtures.ts'
+import { openWaiting, portOf, until, withPort } from '../../support/database.ts'
+import { tcpProxy } from '../../support/tcp-proxy.ts'
 
 let cluster: Cluster
 

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { compiledTree } from '../../support/compiled-tree.js'
+import { compiledTree } from '../../support/compiled-tree.ts'
 
 /** V8 optimizes synchronously here, so that the result does not depend on the speed of its background threads. */
 async function runWithParser(program: string) {

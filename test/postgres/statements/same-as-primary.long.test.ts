@@ -1,12 +1,12 @@
 /** A replica does not answer by another version of a function, and a transaction that moves keeps its `now()`. */
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { clientOf, proxyOf, servedBy } from '../../proxy/fixtures.js'
-import { NEVER_STUCK, openWaiting, portOf, until } from '../../support/database.js'
-import { faketimeMissing, restartWithClock } from '../../support/fake-clock.js'
-import { whilePaused } from '../../support/replicas.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { clientOf, proxyOf, servedBy } from '../../proxy/fixtures.ts'
+import { NEVER_STUCK, openWaiting, portOf, until } from '../../support/database.ts'
+import { faketimeMissing, restartWithClock } from '../../support/fake-clock.ts'
+import { whilePaused } from '../../support/replicas.ts'
 
 let cluster: Cluster
 let db: Tidemark

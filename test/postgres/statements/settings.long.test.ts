@@ -1,11 +1,11 @@
 /** A replica answers only with the primary's settings. Each answer is compared with a direct connection's. */
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
-import { differencesOf, sampleSettings } from '../../../src/engines/postgres/server/settings-sample.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { portOf, SECRET, until } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
+import { differencesOf, sampleSettings } from '../../../src/engines/postgres/server/settings-sample.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { portOf, SECRET, until } from '../../support/database.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
 
 const DAY = 'SELECT at::text FROM events'
 const DOCS = 'SELECT tenant FROM docs'

@@ -1,10 +1,10 @@
 /** The shared cache: invalidated, refilled from a lagging replica; lost without fences, won with them. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
-import { type CacheStore, fencedCache, memoryCacheStore, primary, quorum } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, openWaiting, warm } from '../../support/database.js'
+import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { type CacheStore, fencedCache, memoryCacheStore, primary, quorum } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase, openWaiting, warm } from '../../support/database.ts'
 
 let cluster: Cluster
 let db: Tidemark

@@ -1,8 +1,8 @@
 /** `scopes: 'tables'` beside scopes that the application gives: the two kinds meet. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { QueryOptions, Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { NEVER_STUCK, openWaiting } from '../../support/database.js'
+import type { QueryOptions, Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { NEVER_STUCK, openWaiting } from '../../support/database.ts'
 
 let cluster: Cluster
 let db: Tidemark

@@ -1,10 +1,10 @@
 /** The session cache keeps only committed values, each with the position of its commit. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
-import { tokenExchange } from '../../../src/http/exchange.js'
-import { fastest, replica, sessionCache, stale } from '../../../src/index.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, warm } from '../../support/database.js'
+import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
+import { tokenExchange } from '../../../src/http/exchange.ts'
+import { fastest, replica, sessionCache, stale } from '../../../src/index.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
+import { openDatabase, warm } from '../../support/database.ts'
 
 let cluster: Cluster
 let db: Tidemark

@@ -6,10 +6,10 @@
  */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { catalogFor, readCatalog } from '../../../proof/fuzz/sql/read-catalog.js'
-import { buildCatalog, type CatalogRow, loadParser, tableScopes } from '../../../src/engines/postgres/statement/index.js'
-import { analyse } from '../../../src/engines/postgres/statement/text/analyse.js'
-import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { catalogFor, readCatalog } from '../../../proof/fuzz/sql/read-catalog.ts'
+import { buildCatalog, type CatalogRow, loadParser, tableScopes } from '../../../src/engines/postgres/statement/index.ts'
+import { analyse } from '../../../src/engines/postgres/statement/text/analyse.ts'
+import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 
 // Created by the owner of all objects, who is no superuser. So row security applies.
 const SCHEMA = `

@@ -1,10 +1,10 @@
 /** The table's columns. Each sends one statement in a new session. */
 import pg from 'pg'
-import { appliedOn } from '../../../src/index.js'
-import { PATIENCE_MS } from '../../support/patience.js'
-import type { Application } from '../table/applications.js'
-import { type Client, DRIVERS, type Row } from '../table/drivers.js'
-import type { Engine } from '../table/servers.js'
+import { appliedOn } from '../../../src/index.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
+import type { Application } from '../table/applications.ts'
+import { type Client, DRIVERS, type Row } from '../table/drivers.ts'
+import type { Engine } from '../table/servers.ts'
 
 /** `beforeStatement` is called once the connection is prepared. */
 export type Send = (sql: string, beforeStatement?: () => void) => Promise<{ rows: Row[]; hasPosition: boolean }>

@@ -1,5 +1,5 @@
 /** The table's rows: one statement of each kind. All of them run on the primary. */
-import type { Engine } from '../table/servers.js'
+import type { Engine } from '../table/servers.ts'
 
 const FUNCTION = {
   postgres: "CREATE FUNCTION visit() RETURNS int LANGUAGE sql AS 'INSERT INTO visits VALUES (1) RETURNING id'",

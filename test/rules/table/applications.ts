@@ -2,14 +2,14 @@
 import knex from 'knex'
 import { Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
-import { tidemark as onMysql } from '../../../src/engines/mysql/index.js'
-import { tidemark as onPostgres, type Tidemark } from '../../../src/engines/postgres/index.js'
-import { attach as attachKnex } from '../../../src/orm/knex/index.js'
-import { attach as attachSequelize } from '../../../src/orm/sequelize/index.js'
-import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
-import { openProxy } from '../../../src/proxy/open-proxy.js'
-import { CHEAP_LOGINS, startPgBouncer } from '../../support/pgbouncer.js'
-import type { Servers } from './servers.js'
+import { tidemark as onMysql } from '../../../src/engines/mysql/index.ts'
+import { tidemark as onPostgres, type Tidemark } from '../../../src/engines/postgres/index.ts'
+import { attach as attachKnex } from '../../../src/orm/knex/index.ts'
+import { attach as attachSequelize } from '../../../src/orm/sequelize/index.ts'
+import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.ts'
+import { openProxy } from '../../../src/proxy/open-proxy.ts'
+import { CHEAP_LOGINS, startPgBouncer } from '../../support/pgbouncer.ts'
+import type { Servers } from './servers.ts'
 
 export interface Application {
   /** Typed as on PostgreSQL. The proxy's has only `stats`, `status` and the like. */

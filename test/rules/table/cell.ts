@@ -1,11 +1,11 @@
 /** One path in one mode. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Application } from './applications.js'
-import { DRIVERS, type Row } from './drivers.js'
-import { MODES, type ModeName } from './modes.js'
-import { type Caller, PATHS, type PathName } from './paths.js'
-import type { Servers } from './servers.js'
-import type { RequestOptions, Site } from './site.js'
+import type { Application } from './applications.ts'
+import { DRIVERS, type Row } from './drivers.ts'
+import { MODES, type ModeName } from './modes.ts'
+import { type Caller, PATHS, type PathName } from './paths.ts'
+import type { Servers } from './servers.ts'
+import type { RequestOptions, Site } from './site.ts'
 
 const WARM_UP_MS = 60_000
 

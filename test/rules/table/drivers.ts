@@ -2,7 +2,7 @@
 import type * as mysql from 'mysql2'
 import type pg from 'pg'
 import Cursor from 'pg-cursor'
-import type { Engine } from './servers.js'
+import type { Engine } from './servers.ts'
 
 export type Row = Record<string, unknown>
 

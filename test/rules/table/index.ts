@@ -1,4 +1,4 @@
-export { type Cell, User } from './cell.js'
-export type { Caller } from './paths.js'
-export { describeRule, REPLICA, type Servers } from './servers.js'
-export { type Exception, newId, Table, withoutReplicaReads } from './table.js'
+export { type Cell, User } from './cell.ts'
+export type { Caller } from './paths.ts'
+export { describeRule, REPLICA, type Servers } from './servers.ts'
+export { type Exception, newId, Table, withoutReplicaReads } from './table.ts'

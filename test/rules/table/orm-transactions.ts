@@ -3,10 +3,10 @@ import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2'
 import { drizzle as drizzleOnPostgres } from 'drizzle-orm/node-postgres'
 import { Kysely, sql as kyselySql, MysqlDialect, PostgresDialect } from 'kysely'
-import { NEVER_STUCK, SECRET } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
-import { APPLICATIONS, type Application } from './applications.js'
-import type { Servers } from './servers.js'
+import { NEVER_STUCK, SECRET } from '../../support/database.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
+import { APPLICATIONS, type Application } from './applications.ts'
+import type { Servers } from './servers.ts'
 
 export interface Orm {
   query(sql: string): Promise<unknown>

@@ -1,7 +1,7 @@
 /** Each application polls the servers, so the table's cost grows with their number. This thins out those of the ORMs. */
-import { MODES, type Mode, type ModeName } from './modes.js'
-import type { PathName } from './paths.js'
-import type { ServerKind } from './servers.js'
+import { MODES, type Mode, type ModeName } from './modes.ts'
+import type { PathName } from './paths.ts'
+import type { ServerKind } from './servers.ts'
 
 /** A Latin square: any two of ORM, guarantee and kind of server meet once. `undefined` stands for sessions. */
 const GUARANTEES: Partial<Record<PathName, Record<ServerKind, Mode['guarantee']>>> = {

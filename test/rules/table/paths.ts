@@ -3,10 +3,10 @@ import type { Knex } from 'knex'
 import pg from 'pg'
 import { QueryTypes, type Sequelize } from 'sequelize'
 import type { DataSource } from 'typeorm'
-import type { Application, ApplicationKind } from './applications.js'
-import { type Client, DRIVERS, type Driver, type Row } from './drivers.js'
-import type { ModeName } from './modes.js'
-import type { ServerKind } from './servers.js'
+import type { Application, ApplicationKind } from './applications.ts'
+import { type Client, DRIVERS, type Driver, type Row } from './drivers.ts'
+import type { ModeName } from './modes.ts'
+import type { ServerKind } from './servers.ts'
 
 /** Sends the statements of one request. */
 export interface Caller {

@@ -6,11 +6,11 @@ import type { Knex } from 'knex'
 import { Kysely, sql as kyselySql, MysqlDialect, PostgresDialect } from 'kysely'
 import type { Sequelize } from 'sequelize'
 import type { DataSource } from 'typeorm'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { type Cell, User } from './cell.js'
-import { DRIVERS, type Row } from './drivers.js'
-import { type Caller, PATHS, type PathName } from './paths.js'
-import type { Engine } from './servers.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Cell, User } from './cell.ts'
+import { DRIVERS, type Row } from './drivers.ts'
+import { type Caller, PATHS, type PathName } from './paths.ts'
+import type { Engine } from './servers.ts'
 
 type Work = (send: (sql: string) => PromiseLike<unknown>) => Promise<unknown>
 

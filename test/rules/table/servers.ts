@@ -1,10 +1,10 @@
 /** The table's servers. Each rule gets one cluster of each kind. */
 import { createConnection } from 'mysql2/promise'
 import { afterAll, beforeAll, describe } from 'vitest'
-import { type Cluster, startCluster, startMysqlCluster } from '../../../src/testing/index.js'
-import { portOf } from '../../support/database.js'
-import { describeFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
-import { CHEAP_LOGINS, type PgBouncer, type PgBouncerOptions, pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../../src/testing/index.ts'
+import { portOf } from '../../support/database.ts'
+import { describeFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.ts'
+import { CHEAP_LOGINS, type PgBouncer, type PgBouncerOptions, pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.ts'
 
 export type ServerKind = 'PostgreSQL' | 'PgBouncer' | 'MySQL'
 export type Engine = 'postgres' | 'mysql'

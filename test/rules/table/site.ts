@@ -3,8 +3,8 @@ import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { readYourWrites } from '../../../src/http/node.js'
+import type { Tidemark } from '../../../src/engines/postgres/index.ts'
+import { readYourWrites } from '../../../src/http/node.ts'
 
 export interface RequestOptions {
   /** Default GET. */

@@ -5,17 +5,17 @@
  * Only the nightly build runs every combination: see `pairwise.ts`.
  */
 import { expect } from 'vitest'
-import { SECRET } from '../../support/database.js'
-import { IS_NIGHTLY } from '../../support/nightly.js'
-import { PATIENCE_MS } from '../../support/patience.js'
-import { APPLICATIONS, type ApplicationKind, type Login } from './applications.js'
-import { Barrier } from './barrier.js'
-import { Cell, type Running } from './cell.js'
-import { MODES, type ModeName } from './modes.js'
-import { isInPairwiseTable } from './pairwise.js'
-import { PATHS, type Path, type PathName } from './paths.js'
-import type { Servers } from './servers.js'
-import { type MiddlewareOptions, Site } from './site.js'
+import { SECRET } from '../../support/database.ts'
+import { IS_NIGHTLY } from '../../support/nightly.ts'
+import { PATIENCE_MS } from '../../support/patience.ts'
+import { APPLICATIONS, type ApplicationKind, type Login } from './applications.ts'
+import { Barrier } from './barrier.ts'
+import { Cell, type Running } from './cell.ts'
+import { MODES, type ModeName } from './modes.ts'
+import { isInPairwiseTable } from './pairwise.ts'
+import { PATHS, type Path, type PathName } from './paths.ts'
+import type { Servers } from './servers.ts'
+import { type MiddlewareOptions, Site } from './site.ts'
 
 /** Returns why the rule cannot hold in a cell, or nothing if it must hold. */
 export type Exception = (cell: Pick<Cell, 'path' | 'mode'>) => string | false | undefined

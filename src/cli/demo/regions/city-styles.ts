@@ -1,5 +1,5 @@
-import { REGIONS } from './places.js'
-import { HEIGHT, pointOf, WIDTH } from './world.js'
+import { REGIONS } from './places.ts'
+import { HEIGHT, pointOf, WIDTH } from './world.ts'
 
 /** The CSS that positions each city's label on the map. The page's content security policy forbids inline styles. */
 export function cityStyles(): string {

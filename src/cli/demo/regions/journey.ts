@@ -4,12 +4,12 @@
  * answers a read. Everything goes over HTTP.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Browser } from '../browser.js'
-import type { DemoVerdict, OnceOptions } from '../demo.js'
-import { persistently } from '../once.js'
-import type { Score } from '../scoreboard.js'
-import { REGIONS } from './places.js'
-import { POLICIES, type PolicyName } from './region-policies.js'
+import { Browser } from '../browser.ts'
+import type { DemoVerdict, OnceOptions } from '../demo.ts'
+import { persistently } from '../once.ts'
+import type { Score } from '../scoreboard.ts'
+import { REGIONS } from './places.ts'
+import { POLICIES, type PolicyName } from './region-policies.ts'
 
 /** Concurrent authors of each policy. */
 const AUTHORS = 3

@@ -1,7 +1,7 @@
 /** What an operator would run in each region: the canary, an error budget with its default objective, and the dashboard. */
-import { type Dashboard, dashboard } from '../../../dashboard/dashboard.js'
-import type { Tidemark } from '../../../engines/postgres/index.js'
-import { type ErrorBudget, errorBudget } from '../../../observe/error-budget.js'
+import { type Dashboard, dashboard } from '../../../dashboard/dashboard.ts'
+import type { Tidemark } from '../../../engines/postgres/index.ts'
+import { type ErrorBudget, errorBudget } from '../../../observe/error-budget.ts'
 
 /** More often than the defaults, so that a visitor sees a change soon. */
 const EVERY_MS = 2_000

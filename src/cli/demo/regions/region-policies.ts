@@ -3,13 +3,13 @@
  * photos of its own, so no policy profits from the writes of another.
  */
 import type pg from 'pg'
-import type { Driver } from '../../../engines/postgres/driver/driver.js'
-import { type Tidemark, tidemark } from '../../../engines/postgres/index.js'
-import type { RegionAddresses } from '../../../testing/index.js'
-import { type NamedPool, type Policy, plain } from '../policies.js'
-import { throughTidemark } from '../tidemark-policy.js'
-import { HOME, PLACES, REGIONS, type Region } from './places.js'
-import { RegionMonitoring } from './region-monitoring.js'
+import type { Driver } from '../../../engines/postgres/driver/driver.ts'
+import { type Tidemark, tidemark } from '../../../engines/postgres/index.ts'
+import type { RegionAddresses } from '../../../testing/index.ts'
+import { type NamedPool, type Policy, plain } from '../policies.ts'
+import { throughTidemark } from '../tidemark-policy.ts'
+import { HOME, PLACES, REGIONS, type Region } from './places.ts'
+import { RegionMonitoring } from './region-monitoring.ts'
 
 /** The names of the policies (ways to choose a server), in the order of the page. The page's URLs contain them. */
 export const POLICIES = ['nearest-replica', 'home-region', 'tidemark'] as const

@@ -1,14 +1,14 @@
 /** The demo of three regions that take writes. */
-import { count } from '../../format.js'
-import { type Cell, table } from '../../table.js'
-import type { Paint } from '../../terminal.js'
-import type { Demo, OnceOptions, Report, StartOptions } from '../demo.js'
-import { missed, times } from '../replicas-demo.js'
-import type { Score } from '../scoreboard.js'
-import { evaluateJourneys, runJourneys } from './journey.js'
-import { PLACES, REGIONS, REPLICA_LAG_MS, ROUND_TRIPS } from './places.js'
-import { RegionsBackend } from './regions-backend.js'
-import { RegionsServer } from './regions-server.js'
+import { count } from '../../format.ts'
+import { type Cell, table } from '../../table.ts'
+import type { Paint } from '../../terminal.ts'
+import type { Demo, OnceOptions, Report, StartOptions } from '../demo.ts'
+import { missed, times } from '../replicas-demo.ts'
+import type { Score } from '../scoreboard.ts'
+import { evaluateJourneys, runJourneys } from './journey.ts'
+import { PLACES, REGIONS, REPLICA_LAG_MS, ROUND_TRIPS } from './places.ts'
+import { RegionsBackend } from './regions-backend.ts'
+import { RegionsServer } from './regions-server.ts'
 
 export class RegionsDemo implements Demo {
   readonly #backend: RegionsBackend

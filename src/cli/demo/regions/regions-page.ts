@@ -1,11 +1,11 @@
-import { dashboardLinks } from '../demo-dashboard.js'
-import { type Html, html } from '../html.js'
-import { captionField, largeCount, page } from '../pages.js'
-import type { Score } from '../scoreboard.js'
-import { HOME, PLACES, REGIONS, REPLICA_LAG_MS, type Region, ROUND_TRIPS } from './places.js'
-import type { RegionHealth } from './region-monitoring.js'
-import type { PolicyName } from './region-policies.js'
-import { HEIGHT, landPath, pointOf, routeBetween, WIDTH } from './world.js'
+import { dashboardLinks } from '../demo-dashboard.ts'
+import { type Html, html } from '../html.ts'
+import { captionField, largeCount, page } from '../pages.ts'
+import type { Score } from '../scoreboard.ts'
+import { HOME, PLACES, REGIONS, REPLICA_LAG_MS, type Region, ROUND_TRIPS } from './places.ts'
+import type { RegionHealth } from './region-monitoring.ts'
+import type { PolicyName } from './region-policies.ts'
+import { HEIGHT, landPath, pointOf, routeBetween, WIDTH } from './world.ts'
 
 const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text: string }>> = {
   'nearest-replica': {

@@ -1,5 +1,5 @@
 /** A map of the world as a grid of dots. Made from Natural Earth's coast lines, which are in the public domain. */
-import { PLACES, type Region } from './places.js'
+import { PLACES, type Region } from './places.ts'
 
 /** A map: `#` is land. Each character is a square of three degrees. The first one begins at 129.5° west, 68.5° north. */
 const LAND = [

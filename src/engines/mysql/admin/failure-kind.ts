@@ -1,4 +1,4 @@
-import type { FailureKind } from '../../sql/admin/connection-problem.js'
+import type { FailureKind } from '../../sql/admin/connection-problem.ts'
 
 const KINDS = new Map<number, FailureKind>([
   [1044, 'database'], // ER_DBACCESS_DENIED_ERROR, also for a missing database that the user has no privileges on

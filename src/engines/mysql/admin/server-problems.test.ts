@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { ServerStatus } from '../../sql/admin/admin.js'
-import type { Row } from '../server/internal-queries.js'
-import { examined, type Inspection, type ServerFacts } from './server-problems.js'
+import type { ServerStatus } from '../../sql/admin/admin.ts'
+import type { Row } from '../server/internal-queries.ts'
+import { examined, type Inspection, type ServerFacts } from './server-problems.ts'
 
 function primary(row: Row = {}, settings: Row = {}): ServerFacts {
   const sound = { own: 'a', executed: 'a:1-9', mode: 'ON', log_bin: '1', read_only: '0', version: '8.4.0' }

@@ -1,16 +1,16 @@
 /** Finds what endangers the guarantee on a MySQL or MariaDB server. Pure functions of the servers' answers. */
-import type { ShownEntry } from '../../../core/commit-wait/entry.js'
-import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
-import { type ConnectionFailure, connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.js'
-import { longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.js'
-import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
-import { parseGtids } from '../server/gtid-set.js'
-import { isMariadb, isOn, type Row } from '../server/internal-queries.js'
-import type { LogStart } from '../server/log-start.js'
-import { isActiveBeside, mayBePassiveBeside, memberOf, replicateFromEachOther } from '../server/pair.js'
-import { doubtfulOrigins, executedOf, incarnationOf, refusalOf } from '../server/positions.js'
-import { type Replication, sourceNameOf } from '../server/replication.js'
-import { errantAdvice, variableDifferences } from '../server/rows-view.js'
+import type { ShownEntry } from '../../../core/commit-wait/entry.ts'
+import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.ts'
+import { type ConnectionFailure, connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.ts'
+import { longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.ts'
+import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.ts'
+import { parseGtids } from '../server/gtid-set.ts'
+import { isMariadb, isOn, type Row } from '../server/internal-queries.ts'
+import type { LogStart } from '../server/log-start.ts'
+import { isActiveBeside, mayBePassiveBeside, memberOf, replicateFromEachOther } from '../server/pair.ts'
+import { doubtfulOrigins, executedOf, incarnationOf, refusalOf } from '../server/positions.ts'
+import { type Replication, sourceNameOf } from '../server/replication.ts'
+import { errantAdvice, variableDifferences } from '../server/rows-view.ts'
 
 export interface ServerFacts {
   /** The answer to `CHECK`. */

@@ -5,8 +5,8 @@
  * but rarely change. So the texts that earlier checks have used are sent as one list of statements, in their first order.
  * The check then runs as usual, and takes its answers from that list. Only texts are remembered, never answers.
  */
-import { isServerError } from '../driver/driver-errors.js'
-import type { Row, RunQuery } from '../server/internal-queries.js'
+import { isServerError } from '../driver/driver-errors.ts'
+import type { Row, RunQuery } from '../server/internal-queries.ts'
 
 export class CheckBatch {
   /** Set when the process first rests. Before that, no request waits for these connections. */

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
-import { VirtualClock } from '../../../core/support/virtual-clock.js'
-import { analyse } from '../statement/analyse.js'
-import { CodeWatch } from './code-watch.js'
+import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { analyse } from '../statement/analyse.ts'
+import { CodeWatch } from './code-watch.ts'
 
 const LIST_MS = 400
 

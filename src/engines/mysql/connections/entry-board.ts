@@ -1,8 +1,8 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
-import type { EntryBoard } from '../../../core/commit-wait/entry.js'
-import { shownEntries, showText, takeSlot } from '../server/entries.js'
-import type { RunQuery } from '../server/internal-queries.js'
-import type { MysqlNode } from './mysql-node.js'
+import type { EntryBoard } from '../../../core/commit-wait/entry.ts'
+import { shownEntries, showText, takeSlot } from '../server/entries.ts'
+import type { RunQuery } from '../server/internal-queries.ts'
+import type { MysqlNode } from './mysql-node.ts'
 
 export function entryBoard(): EntryBoard<MysqlNode> {
   const shownOn = new WeakMap<object, { readonly text: string; readonly hasSlot: boolean }>()

@@ -1,9 +1,9 @@
 /** Remembers where a MariaDB replica's binary log begins, so that polls need not read the log. */
-import type { Clock } from '../../../core/support/clock.js'
-import { isServerError } from '../driver/driver-errors.js'
-import type { Row, RunQuery } from '../server/internal-queries.js'
-import { type LogStart, queryLogStart } from '../server/log-start.js'
-import { incarnationOf } from '../server/positions.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import { isServerError } from '../driver/driver-errors.ts'
+import type { Row, RunQuery } from '../server/internal-queries.ts'
+import { type LogStart, queryLogStart } from '../server/log-start.ts'
+import { incarnationOf } from '../server/positions.ts'
 
 /** Only a reset of the log can settle a doubt that one search has left. */
 const SEARCH_MS = 30_000

@@ -6,10 +6,10 @@
  * adds the option to the replica alone, and all works until the primary restarts.
  */
 import type { PoolOptions } from 'mysql2'
-import type { Executor } from '../../../core/database/executor.js'
-import { isMariadb } from '../server/internal-queries.js'
-import type { Lease } from './lease.js'
-import type { MysqlNode } from './mysql-node.js'
+import type { Executor } from '../../../core/database/executor.ts'
+import { isMariadb } from '../server/internal-queries.ts'
+import type { Lease } from './lease.ts'
+import type { MysqlNode } from './mysql-node.ts'
 
 const isInsecure = ({ ssl, socketPath }: PoolOptions) => !ssl && !socketPath
 const getsKey = ({ serverPublicKey, allowPublicKeyRetrieval }: PoolOptions) =>

@@ -1,8 +1,8 @@
 /** Tells the cluster of the signs that a replica's rows differ: see `server/rows-view.ts`. */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Observation } from '../../../core/position/timeline.js'
-import { errantOrigins, RowsView } from '../server/rows-view.js'
-import type { MysqlNode } from './mysql-node.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { Observation } from '../../../core/position/timeline.ts'
+import { errantOrigins, RowsView } from '../server/rows-view.ts'
+import type { MysqlNode } from './mysql-node.ts'
 
 /** To be called after each answer of a node. */
 export function noteRows(cluster: Cluster, { node, variables }: MysqlNode): void {

@@ -15,20 +15,20 @@
  * writes by itself. But a switchover begins in the same way. So it stays only while every other node answers that it
  * still replicates from it, and they are asked again before each use of a connection (`MysqlNode.acquired`).
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/node/node.js'
-import type { Observation, Role } from '../../../core/position/timeline.js'
-import type { Clock } from '../../../core/support/clock.js'
-import { isServerError } from '../driver/driver-errors.js'
-import { type Filter, queryLogFilters } from '../server/filters.js'
-import { GROUP, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
-import { isWritable, type Member } from '../server/pair.js'
-import { doubtfulOrigins, executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
-import { queryReplication, type Replication, replayAgeMsOf } from '../server/replication.js'
-import { holdsCommits } from '../server/semi-sync.js'
-import { LogStartWatch } from './log-start-watch.js'
-import { type PairPeer, PairWatch } from './pair-watch.js'
-import { queryPositionRow } from './server-start.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { Observation, Role } from '../../../core/position/timeline.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import { isServerError } from '../driver/driver-errors.ts'
+import { type Filter, queryLogFilters } from '../server/filters.ts'
+import { GROUP, type Row, type RunQuery, variablesIn } from '../server/internal-queries.ts'
+import { isWritable, type Member } from '../server/pair.ts'
+import { doubtfulOrigins, executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.ts'
+import { queryReplication, type Replication, replayAgeMsOf } from '../server/replication.ts'
+import { holdsCommits } from '../server/semi-sync.ts'
+import { LogStartWatch } from './log-start-watch.ts'
+import { type PairPeer, PairWatch } from './pair-watch.ts'
+import { queryPositionRow } from './server-start.ts'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
 const REPLICATION_MS = 250

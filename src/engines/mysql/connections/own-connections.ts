@@ -1,10 +1,10 @@
 /** Tidemark's own connections to one server. Each purpose has its own, so none waits behind the application, or another. */
 import type { PoolOptions } from 'mysql2'
-import type { Clock } from '../../../core/support/clock.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import type { MysqlNodeSpec } from '../config.js'
-import type { Connections } from './connections.js'
-import type { Lease } from './lease.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import { settleWithin } from '../../../core/support/settle-within.ts'
+import type { MysqlNodeSpec } from '../config.ts'
+import type { Connections } from './connections.ts'
+import type { Lease } from './lease.ts'
 
 /** How many connections each purpose may have. They are opened when they are needed. */
 const LIMITS = { monitor: 1, latest: 1, position: 2, catalog: 1, cancel: 1, store: 4 } as const

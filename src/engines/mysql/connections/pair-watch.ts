@@ -28,9 +28,9 @@
  * **Known limit.** A new process has no such memory. While the passive server is down, stopped or writable, it uses the
  * active one only if that is the declared primary (`observer.ts`).
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/node/node.js'
-import type { Row } from '../server/internal-queries.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { Row } from '../server/internal-queries.ts'
 import {
   hasOwnCommits,
   isActiveBeside,
@@ -41,9 +41,9 @@ import {
   memberOf,
   replicateFromEachOther,
   replicatesFrom,
-} from '../server/pair.js'
-import { incarnationOf } from '../server/positions.js'
-import type { Replication } from '../server/replication.js'
+} from '../server/pair.ts'
+import { incarnationOf } from '../server/positions.ts'
+import type { Replication } from '../server/replication.ts'
 
 /** Another node of the cluster. */
 export interface PairPeer {

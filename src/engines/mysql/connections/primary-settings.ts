@@ -2,10 +2,10 @@
  * Keeps the settings of all connections those of the primary's newest login, so that a replica answers as the primary
  * would. When a login shows new ones, as after `SET GLOBAL time_zone`, older connections are replaced.
  */
-import type { Clock } from '../../../core/support/clock.js'
-import { isServerError } from '../driver/driver-errors.js'
-import type { Row, RunQuery } from '../server/internal-queries.js'
-import { adopt, type LoginSettings } from '../server/session-settings.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import { isServerError } from '../driver/driver-errors.ts'
+import type { Row, RunQuery } from '../server/internal-queries.ts'
+import { adopt, type LoginSettings } from '../server/session-settings.ts'
 
 /** A replica that cannot have the primary's settings is tried again after this time. */
 const MISFIT_MS = 60_000

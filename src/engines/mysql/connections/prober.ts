@@ -1,17 +1,17 @@
 /** Asks one server for its role and position. */
 
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/node/node.js'
-import type { Observation } from '../../../core/position/timeline.js'
-import type { Clock } from '../../../core/support/clock.js'
-import type { MysqlNodeSpec } from '../config.js'
-import { isServerError } from '../driver/driver-errors.js'
-import { LOCATE, PLAIN_CHECK, POSITION } from '../server/internal-queries.js'
-import { SYSTEM } from '../server/positions.js'
-import type { Lease } from './lease.js'
-import type { Observer } from './observer.js'
-import { type OwnConnections, onLease, useLease } from './own-connections.js'
-import { withExactStart } from './server-start.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { Observation } from '../../../core/position/timeline.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import type { MysqlNodeSpec } from '../config.ts'
+import { isServerError } from '../driver/driver-errors.ts'
+import { LOCATE, PLAIN_CHECK, POSITION } from '../server/internal-queries.ts'
+import { SYSTEM } from '../server/positions.ts'
+import type { Lease } from './lease.ts'
+import type { Observer } from './observer.ts'
+import { type OwnConnections, onLease, useLease } from './own-connections.ts'
+import { withExactStart } from './server-start.ts'
 
 const TURNED_AWAY = "does not let the monitor connect, so its position is queried through the application's pool."
 

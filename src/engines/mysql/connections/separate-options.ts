@@ -1,6 +1,6 @@
 /** Combines the driver's options of two servers, for a pool that connects to a server of the other side. */
 import type { PoolOptions } from 'mysql2'
-import { withoutServerSuffix } from '../../sql/connections/separate-pools.js'
+import { withoutServerSuffix } from '../../sql/connections/separate-pools.ts'
 
 /** These lead to one server. */
 const OF_SERVER = ['host', 'port', 'socketPath', 'stream', 'ssl', 'database'] as const

@@ -8,9 +8,9 @@
  * **The rule.** Those bits only say when to ask for `Uptime`: whenever they have a new value. The repeated query returns both with
  * the position, so all three describe one server, even behind a proxy.
  */
-import { RecentMap } from '../../../core/support/recent-map.js'
-import { isServerError } from '../driver/driver-errors.js'
-import { POSITION, type Row, type RunQuery, withStart } from '../server/internal-queries.js'
+import { RecentMap } from '../../../core/support/recent-map.ts'
+import { isServerError } from '../driver/driver-errors.ts'
+import { POSITION, type Row, type RunQuery, withStart } from '../server/internal-queries.ts'
 
 const MAX_SERVERS = 1_000
 

@@ -6,15 +6,15 @@
  * done nothing yet, it begins again as a writable one, which its client cannot notice. The server then no longer refuses writes,
  * so until its end only those to the connection's temporary tables are sent. `writing-views.ts` stops the writes that a view hides.
  */
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { isReadOnlyError } from '../driver/driver-errors.js'
-import type { QueryOutcome } from '../driver/request.js'
-import { IN_TRANSACTION, statusOf } from '../driver/server-status.js'
-import type { Wire } from '../driver/wire.js'
-import { READ_ONLY, READ_WRITE, ROLLBACK } from '../server/internal-queries.js'
-import { analyse } from '../statement/analyse.js'
-import { redefinedTable, writtenTable } from '../statement/changed-table.js'
-import type { Statement } from '../statement/statement.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { isReadOnlyError } from '../driver/driver-errors.ts'
+import type { QueryOutcome } from '../driver/request.ts'
+import { IN_TRANSACTION, statusOf } from '../driver/server-status.ts'
+import type { Wire } from '../driver/wire.ts'
+import { READ_ONLY, READ_WRITE, ROLLBACK } from '../server/internal-queries.ts'
+import { analyse } from '../statement/analyse.ts'
+import { redefinedTable, writtenTable } from '../statement/changed-table.ts'
+import type { Statement } from '../statement/statement.ts'
 
 type Send = () => Promise<QueryOutcome>
 

@@ -5,16 +5,16 @@
  * The servers are asked only once a statement may need a zone. A server keeps a zone that it has loaded until it restarts, so
  * later queries ask only for a few of those that it lacked.
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Node } from '../../../core/node/node.js'
-import type { Clock } from '../../../core/support/clock.js'
-import { describeError } from '../../../core/support/describe-error.js'
-import { inBackground } from '../../../core/support/in-background.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import { isServerError } from '../driver/driver-errors.js'
-import type { RunQuery } from '../server/internal-queries.js'
-import { queryZones, zoneNames } from '../server/zone-query.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import { describeError } from '../../../core/support/describe-error.ts'
+import { inBackground } from '../../../core/support/in-background.ts'
+import { settleWithin } from '../../../core/support/settle-within.ts'
+import { isServerError } from '../driver/driver-errors.ts'
+import type { RunQuery } from '../server/internal-queries.ts'
+import { queryZones, zoneNames } from '../server/zone-query.ts'
 
 const PAUSE_MS = 2_000
 const ZONES_PER_RECHECK = 8

@@ -6,7 +6,7 @@
  * not tell. So the id is cleared before the first read or write of a user who keeps the connection. That statement
  * replaces the other traces, except that a write leaves `FOUND_ROWS()`.
  */
-import type { Statement } from '../statement/statement.js'
+import type { Statement } from '../statement/statement.ts'
 
 /** MariaDB drops warnings only for a statement with a table. This one takes no snapshot, and no lock. */
 export const CLEAR_ALL = 'SELECT 1 FROM (SELECT 1) AS traces WHERE LAST_INSERT_ID(0)'

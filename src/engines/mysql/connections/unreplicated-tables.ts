@@ -9,19 +9,19 @@
  * A view counts as soon as any table does, since its definition may be hidden. A name never leaves the list: when a
  * filter is removed, the rows that it has dropped stay away.
  */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Node } from '../../../core/node/node.js'
-import type { Clock } from '../../../core/support/clock.js'
-import { describeError } from '../../../core/support/describe-error.js'
-import { inBackground } from '../../../core/support/in-background.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import { stopwatch } from '../../../core/support/stopwatch.js'
-import { type Cascade, queryCascades } from '../server/cascades.js'
-import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.js'
-import { isOn, type Row, tablesQuery } from '../server/internal-queries.js'
-import type { Statement } from '../statement/statement.js'
-import { type CodeWatchContext, MAX_PAUSE_FACTOR } from './code-watch.js'
-import type { MysqlNode } from './mysql-node.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import { describeError } from '../../../core/support/describe-error.ts'
+import { inBackground } from '../../../core/support/in-background.ts'
+import { settleWithin } from '../../../core/support/settle-within.ts'
+import { stopwatch } from '../../../core/support/stopwatch.ts'
+import { type Cascade, queryCascades } from '../server/cascades.ts'
+import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.ts'
+import { isOn, type Row, tablesQuery } from '../server/internal-queries.ts'
+import type { Statement } from '../statement/statement.ts'
+import { type CodeWatchContext, MAX_PAUSE_FACTOR } from './code-watch.ts'
+import type { MysqlNode } from './mysql-node.ts'
 
 /** How long a list lasts. A new MEMORY table lacks nothing before a restart, so that list may be older. */
 const FILTERED_MS = 1_000

@@ -6,13 +6,13 @@
  * the last ones count.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Clock } from '../../../core/support/clock.js'
-import { inBackground } from '../../../core/support/in-background.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import { stopwatch } from '../../../core/support/stopwatch.js'
-import type { RunQuery } from '../server/internal-queries.js'
-import { type Definition, Definitions, type Dependence, namesUsedBy } from '../statement/definitions.js'
-import { AWAITED_MS, type CodeWatchContext } from './code-watch.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import { inBackground } from '../../../core/support/in-background.ts'
+import { settleWithin } from '../../../core/support/settle-within.ts'
+import { stopwatch } from '../../../core/support/stopwatch.ts'
+import type { RunQuery } from '../server/internal-queries.ts'
+import { type Definition, Definitions, type Dependence, namesUsedBy } from '../statement/definitions.ts'
+import { AWAITED_MS, type CodeWatchContext } from './code-watch.ts'
 
 /** Definitions are read again after this time. After twice as long, a read waits for that. */
 const DUE_MS = 1_000

@@ -5,14 +5,14 @@
  * opens the view in a read-only transaction on a connection of its own. The server refuses that before it reads a row if any
  * function behind the view could write, exactly as a read-only replica does.
  */
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { isReadOnlyError } from '../driver/driver-errors.js'
-import type { Request } from '../driver/request.js'
-import type { Wire } from '../driver/wire.js'
-import { openViewQuery, ROLLBACK, type RunQuery } from '../server/internal-queries.js'
-import { analyse } from '../statement/analyse.js'
-import type { Statement } from '../statement/statement.js'
-import type { CodeWatch, CodeWatchContext, View } from './code-watch.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { isReadOnlyError } from '../driver/driver-errors.ts'
+import type { Request } from '../driver/request.ts'
+import type { Wire } from '../driver/wire.ts'
+import { openViewQuery, ROLLBACK, type RunQuery } from '../server/internal-queries.ts'
+import { analyse } from '../statement/analyse.ts'
+import type { Statement } from '../statement/statement.ts'
+import type { CodeWatch, CodeWatchContext, View } from './code-watch.ts'
 
 /** Without a SELECT in it, a statement that begins with one of these reads no view. */
 const READS_NO_ROWS = new Set(['show', 'describe', 'desc', 'explain', 'drop', 'commit', 'rollback', 'savepoint', 'release'])

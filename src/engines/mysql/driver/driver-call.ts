@@ -1,8 +1,8 @@
 import type { EventEmitter } from 'node:events'
 import type { Connection, QueryOptions } from 'mysql2'
-import { copyValues, isObject } from '../../sql/pool/copy-values.js'
-import type { Driver } from './driver.js'
-import { convertNow, formatNow, type WithText } from './serialize-values.js'
+import { copyValues, isObject } from '../../sql/pool/copy-values.ts'
+import type { Driver } from './driver.ts'
+import { convertNow, formatNow, type WithText } from './serialize-values.ts'
 
 export type Method = 'query' | 'execute'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { rerouteReasonOf } from './driver-errors.js'
+import { rerouteReasonOf } from './driver-errors.ts'
 
 const errorPacket = (errno: number) => Object.assign(new Error('sent by a pooler'), { errno, sqlState: 'HY000' })
 

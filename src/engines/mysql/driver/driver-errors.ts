@@ -1,5 +1,5 @@
 /** Reads the errors of mysql2 and of the servers. */
-import type { RerouteReason } from '../../../core/events/events.js'
+import type { RerouteReason } from '../../../core/events/events.ts'
 
 interface DriverError {
   readonly errno?: number

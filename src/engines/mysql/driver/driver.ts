@@ -1,6 +1,6 @@
 /** Loads mysql2 when a database is opened, so that programs for other engines need not install it. */
 import type * as mysql from 'mysql2'
-import { oldPeerError, requirePeer } from '../../../core/support/require-peer.js'
+import { oldPeerError, requirePeer } from '../../../core/support/require-peer.ts'
 
 export type Driver = Omit<typeof mysql, 'default'>
 

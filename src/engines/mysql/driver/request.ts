@@ -1,7 +1,7 @@
 /** A statement as the engine sends it, whatever form the caller gave it. */
 import type { Connection, FieldPacket, QueryOptions, QueryResult } from 'mysql2'
-import { withRawValues } from '../statement/raw-values.js'
-import { DriverCall, type Method } from './driver-call.js'
+import { withRawValues } from '../statement/raw-values.ts'
+import { DriverCall, type Method } from './driver-call.ts'
 
 /** Ends a request. A stream gives the headers that it has seen as `rows`. */
 export type Done = (error: unknown, rows?: unknown, fields?: unknown) => void

@@ -7,9 +7,9 @@
  * A wrapper of the connection's `query` may send statements of its own, or change the SQL or the values. The driver formats those too.
  */
 import type { Connection } from 'mysql2'
-import { haveSameItems } from '../../../core/support/same-items.js'
-import { copyValues, isObject } from '../../sql/pool/copy-values.js'
-import type { Driver } from './driver.js'
+import { haveSameItems } from '../../../core/support/same-items.ts'
+import { copyValues, isObject } from '../../sql/pool/copy-values.ts'
+import type { Driver } from './driver.ts'
 
 type Statement = { sql: string; values: unknown; namedPlaceholders?: boolean | undefined }
 type Format = (sql: string, values: unknown, namedPlaceholders?: boolean) => string

@@ -2,13 +2,13 @@
 
 import { connect, type Socket } from 'node:net'
 import type { Connection, ConnectionOptions } from 'mysql2'
-import type { Clock } from '../../../core/support/clock.js'
-import { inBackground } from '../../../core/support/in-background.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import { setImmediate } from '../../../core/support/timers.js'
-import { loginProviders } from '../../sql/connections/login-providers.js'
-import type { Row } from '../server/internal-queries.js'
-import type { Driver } from './driver.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import { inBackground } from '../../../core/support/in-background.ts'
+import { settleWithin } from '../../../core/support/settle-within.ts'
+import { setImmediate } from '../../../core/support/timers.ts'
+import { loginProviders } from '../../sql/connections/login-providers.ts'
+import type { Row } from '../server/internal-queries.ts'
+import type { Driver } from './driver.ts'
 
 /** Whatever the application has set for its own rows, Tidemark's rows are objects of texts. */
 const OWN_ROWS = {

@@ -1,8 +1,8 @@
 /** For libraries that take no pool, but the module `mysql2`. */
 import type { Connection, ConnectionOptions, Pool, PoolOptions } from 'mysql2'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { RoutedPool } from './routed-pool.js'
-import { SETTINGS } from './settings.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { RoutedPool } from './routed-pool.ts'
+import { SETTINGS } from './settings.ts'
 
 /** What TypeORM and Sequelize use of the module `mysql2`. */
 export interface PoolAsDriver {

@@ -1,11 +1,11 @@
 /** For Prisma, whose adapter for MySQL and MariaDB takes a pool of the driver `mariadb`, and not of mysql2. */
 import type { FieldPacket, Pool, QueryOptions, ResultSetHeader } from 'mysql2'
 import type { Connection } from 'mysql2/promise'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { type Driver, requireDriver } from '../driver/driver.js'
-import { asDriver, FOUND_ROWS } from './as-driver.js'
-import { RoutedPool } from './routed-pool.js'
-import { UNCACHED } from './routed-query.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { type Driver, requireDriver } from '../driver/driver.ts'
+import { asDriver, FOUND_ROWS } from './as-driver.ts'
+import { RoutedPool } from './routed-pool.ts'
+import { UNCACHED } from './routed-query.ts'
 
 type Sql = { readonly sql: string }
 

@@ -2,13 +2,13 @@
 import { EventEmitter } from 'node:events'
 import { Readable, type ReadableOptions } from 'node:stream'
 import type { Connection, QueryOptions } from 'mysql2'
-import { inThisContext } from '../../sql/connections/callers-context.js'
-import { HeldRows } from '../../sql/pool/held-rows.js'
-import { DriverCall, type Method } from '../driver/driver-call.js'
-import { breaksConnection } from '../driver/driver-errors.js'
-import type { Done, Request, Result } from '../driver/request.js'
-import { withRawValues } from '../statement/raw-values.js'
-import { applySettings, type Settings } from './settings.js'
+import { inThisContext } from '../../sql/connections/callers-context.ts'
+import { HeldRows } from '../../sql/pool/held-rows.ts'
+import { DriverCall, type Method } from '../driver/driver-call.ts'
+import { breaksConnection } from '../driver/driver-errors.ts'
+import type { Done, Request, Result } from '../driver/request.ts'
+import { withRawValues } from '../statement/raw-values.ts'
+import { applySettings, type Settings } from './settings.ts'
 
 /** An option of `execute`: the prepared statement is closed after its answer. */
 export const UNCACHED = Symbol('uncached')

@@ -1,8 +1,8 @@
 /** What all pools of one database share: mysql2's own objects for its options. They open no socket. */
 import { PassThrough } from 'node:stream'
 import type { Connection, ConnectionOptions, PoolOptions } from 'mysql2'
-import type { Driver } from '../driver/driver.js'
-import { applySettings, SETTINGS, type Settings } from './settings.js'
+import type { Driver } from '../driver/driver.ts'
+import { applySettings, SETTINGS, type Settings } from './settings.ts'
 
 export type PoolConfig = PoolOptions & { connectionConfig: ConnectionOptions }
 

@@ -2,7 +2,7 @@
  * Libraries cancel a statement by `KILL QUERY <threadId>` on another connection. A checked-out connection whose reads
  * go to replicas has no thread on the primary. So it shows a virtual thread ID, and the pools of this process understand it.
  */
-import type { Request } from '../driver/request.js'
+import type { Request } from '../driver/request.ts'
 
 type Cancel = (terminate: boolean) => Promise<void>
 

@@ -6,10 +6,10 @@
  * A write that changes nothing has no GTID either, yet its user expects to read what was "written": another's
  * commit of the same value, which a replica may lack. In all these cases the server is asked.
  */
-import type { Position } from '../../../core/position/position.js'
-import type { Lease } from '../connections/lease.js'
-import type { QueryOutcome } from '../driver/request.js'
-import { positionInAnswer } from '../server/positions.js'
+import type { Position } from '../../../core/position/position.ts'
+import type { Lease } from '../connections/lease.ts'
+import type { QueryOutcome } from '../driver/request.ts'
+import { positionInAnswer } from '../server/positions.ts'
 
 /** A position that includes all that the answered statement has committed. `undefined`: not known. Never rejects. */
 export function positionAfter(lease: Lease, { rows }: QueryOutcome): Position | Promise<Position | undefined> {

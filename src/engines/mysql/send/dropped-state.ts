@@ -1,11 +1,11 @@
 /** Logs the state that Tidemark has removed from a connection, and refuses a statement that is known to rely on it. */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Scope } from '../../../core/execution/execution-context.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { Lease } from '../connections/lease.js'
-import { IN_TRANSACTION, statusOf } from '../driver/server-status.js'
-import { USER_VARIABLE } from '../statement/expected-state.js'
-import type { Statement } from '../statement/statement.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { Lease } from '../connections/lease.ts'
+import { IN_TRANSACTION, statusOf } from '../driver/server-status.ts'
+import { USER_VARIABLE } from '../statement/expected-state.ts'
+import type { Statement } from '../statement/statement.ts'
 
 /** Each kind of statement gets one line, up to this many. */
 const MAX_KINDS = 20

@@ -1,5 +1,5 @@
-import type { MysqlNode } from '../connections/mysql-node.js'
-import type { LoginSettings } from '../server/session-settings.js'
+import type { MysqlNode } from '../connections/mysql-node.ts'
+import type { LoginSettings } from '../server/session-settings.ts'
 
 const ONE_SET = /^\s*set\s+(?:session\s+|@@(?:session\.)?)?(\w+)\s*=\s*(?:'([^'\\]*)'|(\d+))[\s;]*$/i
 /** Without COLLATE, the statement replaces the driver's collation by the server's, which compares strings differently. */

@@ -1,5 +1,5 @@
-import type { SettingsProbe } from '../../sql/send/unchanged-settings.js'
-import { OFFSETS } from '../server/session-settings.js'
+import type { SettingsProbe } from '../../sql/send/unchanged-settings.ts'
+import { OFFSETS } from '../server/session-settings.ts'
 
 /** A server in UTC usually calls its zone SYSTEM. */
 const ZONE_AND_ROLE = `SELECT IF(${OFFSETS} = '0,0,0,0,0', 'UTC', @@time_zone) AS zone, CURRENT_ROLE() AS role LIMIT 1`

@@ -11,11 +11,11 @@ import {
   NO_CHANGES,
   namedMatches,
   TRANSACTION,
-} from '../../sql/state/names.js'
-import type { Routine, StateSyntax } from '../../sql/state/state-reader.js'
-import type { CodeWatch } from '../connections/code-watch.js'
-import type { MysqlTypes } from '../mysql-types.js'
-import type { RunQuery } from '../server/internal-queries.js'
+} from '../../sql/state/names.ts'
+import type { Routine, StateSyntax } from '../../sql/state/state-reader.ts'
+import type { CodeWatch } from '../connections/code-watch.ts'
+import type { MysqlTypes } from '../mysql-types.ts'
+import type { RunQuery } from '../server/internal-queries.ts'
 
 /** In a routine, a statement also begins behind a key word. */
 const SET = /(?:^|\b(?:begin|then|else|loop|do|repeat)\s)\s*set\s+(.*)/s

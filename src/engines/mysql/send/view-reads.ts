@@ -1,13 +1,13 @@
 /** Lets a read inherit what its views depend on: the clock, time zones, and the state of one server (`statement/definitions.ts`). */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Clock } from '../../../core/support/clock.js'
-import { describeError } from '../../../core/support/describe-error.js'
-import type { StatementOptions } from '../../sql/options/query-options.js'
-import { asksForReplica } from '../../sql/statement/classified.js'
-import type { CodeWatch, CodeWatchContext } from '../connections/code-watch.js'
-import { ViewDefinitions, type ViewDefinitionsContext } from '../connections/view-definitions.js'
-import { type Dependence, INDEPENDENT, joined, unknownCode } from '../statement/definitions.js'
-import type { Classified, Statement } from '../statement/index.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import { describeError } from '../../../core/support/describe-error.ts'
+import type { StatementOptions } from '../../sql/options/query-options.ts'
+import { asksForReplica } from '../../sql/statement/classified.ts'
+import type { CodeWatch, CodeWatchContext } from '../connections/code-watch.ts'
+import { ViewDefinitions, type ViewDefinitionsContext } from '../connections/view-definitions.ts'
+import { type Dependence, INDEPENDENT, joined, unknownCode } from '../statement/definitions.ts'
+import type { Classified, Statement } from '../statement/index.ts'
 
 const NOT_READ = unknownCode('it reads a view whose definition has not been read yet')
 const NOT_LISTED = 'it may read a view, and the primary has not listed its views yet'

@@ -1,7 +1,7 @@
 /** Keeps the statements that may convert a time on the primary, unless the replicas have its zones (`connections/time-zones.ts`). */
-import type { StatementOptions } from '../../sql/options/query-options.js'
-import type { TimeZones } from '../connections/time-zones.js'
-import type { Classified, Statement } from '../statement/index.js'
+import type { StatementOptions } from '../../sql/options/query-options.ts'
+import type { TimeZones } from '../connections/time-zones.ts'
+import type { Classified, Statement } from '../statement/index.ts'
 
 const OTHER_ZONES = 'it may convert a time, and the replicas may have other time zone tables'
 

@@ -1,5 +1,5 @@
 /** Foreign keys that change rows. The binary log omits those changes, so a replica makes them only if it gets the parent's. */
-import type { RunQuery } from './internal-queries.js'
+import type { RunQuery } from './internal-queries.ts'
 
 export interface Cascade {
   /** The referencing table, in lower case. */

@@ -1,6 +1,6 @@
 /** Asks for the server's limits on connections, which `sql/connections/read-pool-limit.ts` needs. It takes no privileges. */
-import type { ConnectionLimit } from '../../sql/connections/read-pool-limit.js'
-import type { Row } from './internal-queries.js'
+import type { ConnectionLimit } from '../../sql/connections/read-pool-limit.ts'
+import type { Row } from './internal-queries.ts'
 
 const LIMITS = `SELECT @@max_connections AS of_server, @@max_user_connections AS of_user,
   (SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1)) AS own`

@@ -12,8 +12,8 @@
  * only if their seal is held. An entry that it cannot read has an empty text.
  */
 import { createHash } from 'node:crypto'
-import { EXPIRY_MS, type ShownEntry } from '../../../core/commit-wait/entry.js'
-import type { RunQuery } from './internal-queries.js'
+import { EXPIRY_MS, type ShownEntry } from '../../../core/commit-wait/entry.ts'
+import type { RunQuery } from './internal-queries.ts'
 
 const [TEXT_BYTES, BITS_PER_BYTE] = [63, 7]
 /** For one look: so many new texts are read, and so many attempts are made at a slot that others want, too. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { filtersIn, mayDrop } from './filters.js'
+import { filtersIn, mayDrop } from './filters.ts'
 
 const TABLES = ['app.logins', 'app.log_a', 'app.logXa', 'app.Photos', 'other.photos']
 

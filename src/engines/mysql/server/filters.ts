@@ -1,6 +1,6 @@
 /** Replication filters. A replica's GTID set includes the transactions that a filter has emptied, so it proves nothing of them. */
-import { SERVER_SCHEMAS } from '../statement/builtins.js'
-import { isMariadb, type Row, type RunQuery } from './internal-queries.js'
+import { SERVER_SCHEMAS } from '../statement/builtins.ts'
+import { isMariadb, type Row, type RunQuery } from './internal-queries.ts'
 
 /** The rules of one channel, or of one binary log, by their names in lower case: `replicate_ignore_table`, for example. */
 export type Filter = Readonly<Record<string, string>>

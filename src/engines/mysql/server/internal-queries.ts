@@ -3,7 +3,7 @@
  *
  * One text serves both: only MySQL 8 and later read a comment that begins with `!80000`, and only MariaDB one with `M!`.
  */
-import { COMPARED_VARIABLES } from './compared-variables.js'
+import { COMPARED_VARIABLES } from './compared-variables.ts'
 
 export type Row = Readonly<Record<string, string | null | undefined>>
 

@@ -7,8 +7,8 @@
  * Each file opens with a `Gtid_list` of all that was logged before. If the oldest file's list names an origin, that origin's
  * first transaction was purged, and may be of any age.
  */
-import { parseGtids } from './gtid-set.js'
-import type { Row, RunQuery } from './internal-queries.js'
+import { parseGtids } from './gtid-set.ts'
+import type { Row, RunQuery } from './internal-queries.ts'
 
 /** The number of each origin's first transaction in the log, up to the first replicated one of each domain. 0 if it was purged. */
 export type LogStart = ReadonlyMap<string, bigint>

@@ -1,7 +1,7 @@
 /** Recognizes a *pair*: two servers that replicate from each other. If only one is writable, it is the *active* one. */
-import { isOn, type Row } from './internal-queries.js'
-import { executedOf } from './positions.js'
-import { type Replication, sourceNameOf } from './replication.js'
+import { isOn, type Row } from './internal-queries.ts'
+import { executedOf } from './positions.ts'
+import { type Replication, sourceNameOf } from './replication.ts'
 
 /** What one server's answers say about its place in a pair. */
 export interface Member extends Pick<Replication, 'follows' | 'source' | 'hasChannel'> {

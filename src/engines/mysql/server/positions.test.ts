@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import { timelineIn } from '../../../core/position/executed.js'
-import { Position } from '../../../core/position/position.js'
-import { seesTriggers } from './internal-queries.js'
-import { executedOf, positionInAnswer, refusalOf } from './positions.js'
+import { timelineIn } from '../../../core/position/executed.ts'
+import { Position } from '../../../core/position/position.ts'
+import { seesTriggers } from './internal-queries.ts'
+import { executedOf, positionInAnswer, refusalOf } from './positions.ts'
 
 const [A, B] = ['3e11fa47-71ca-11e1-9e33-c80aa9429562', '4f22fb58-71ca-11e1-9e33-c80aa9429563']
 const REPLICA = { isPrimary: false, group: {} }

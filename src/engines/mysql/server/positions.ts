@@ -1,9 +1,9 @@
 /** Turns a server's answers about its GTIDs into what the core compares. */
-import { type Executed, timelineIn, type Vector } from '../../../core/position/executed.js'
-import { Position } from '../../../core/position/position.js'
-import { type GtidSet, parseGtids } from './gtid-set.js'
-import { isMariadb, isOn, type Row } from './internal-queries.js'
-import type { LogStart } from './log-start.js'
+import { type Executed, timelineIn, type Vector } from '../../../core/position/executed.ts'
+import { Position } from '../../../core/position/position.ts'
+import { type GtidSet, parseGtids } from './gtid-set.ts'
+import { isMariadb, isOn, type Row } from './internal-queries.ts'
+import type { LogStart } from './log-start.ts'
 
 /** Neither server has an id for a whole cluster. The core tells strangers by their GTIDs. */
 export const SYSTEM = 'mysql'

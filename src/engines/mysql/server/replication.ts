@@ -1,5 +1,5 @@
 /** Asks a server whether it replicates from another one. */
-import { type Filter, filtersIn, MARIADB_FILTER } from './filters.js'
+import { type Filter, filtersIn, MARIADB_FILTER } from './filters.ts'
 import {
   isMariadb,
   MARIADB_FOLLOWS,
@@ -8,7 +8,7 @@ import {
   type Row,
   type RunQuery,
   variablesIn,
-} from './internal-queries.js'
+} from './internal-queries.ts'
 
 export interface Replication {
   /** Whether a thread of replication runs. `undefined`: the user may not ask. */

@@ -2,10 +2,10 @@
  * Signs that a replica which has every GTID may still return other rows than the primary. They prove no difference, so the read
  * pool keeps such a replica. Each reason ends with its sign, because only the operator knows whether the rows were repaired.
  */
-import type { NodeView } from '../../../core/node/node-view.js'
-import type { Executed } from '../../../core/position/executed.js'
-import { MUST_MATCH } from './compared-variables.js'
-import type { Row } from './internal-queries.js'
+import type { NodeView } from '../../../core/node/node-view.ts'
+import type { Executed } from '../../../core/position/executed.ts'
+import { MUST_MATCH } from './compared-variables.ts'
+import type { Row } from './internal-queries.ts'
 
 /** In words for an operator. `found` follows the replica's name. */
 export interface Difference {

@@ -2,10 +2,10 @@
  * Semi-synchronous replication, for `core/latest/held-commits.ts`. With the wait point `AFTER_SYNC`, a primary sends a commit to its
  * replicas, and shows it only when one has acknowledged it. With `AFTER_COMMIT`, MariaDB's default, it shows the commit first.
  */
-import type { LatestAnswer, ShownCommits } from '../../../core/execution/engine.js'
-import type { Executed } from '../../../core/position/executed.js'
-import type { Observation } from '../../../core/position/timeline.js'
-import { isOn, type Row, type RunQuery } from './internal-queries.js'
+import type { LatestAnswer, ShownCommits } from '../../../core/execution/engine.ts'
+import type { Executed } from '../../../core/position/executed.ts'
+import type { Observation } from '../../../core/position/timeline.ts'
+import { isOn, type Row, type RunQuery } from './internal-queries.ts'
 
 export interface MysqlLatestAnswer extends LatestAnswer {
   /** Only from a MariaDB server that holds its commits: whether one was waiting for a replica. */

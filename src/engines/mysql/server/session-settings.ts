@@ -2,7 +2,7 @@
  * The settings that shape an answer, as a connection has them after its login. The server has applied its defaults, the
  * driver's flags and `init_connect` by then. Tidemark asks for the result, and interprets none of them.
  */
-import { isMariadb, type Row, type RunQuery, transactionVariable } from './internal-queries.js'
+import { isMariadb, type Row, type RunQuery, transactionVariable } from './internal-queries.ts'
 
 export interface LoginSettings {
   readonly values: Row

@@ -1,7 +1,7 @@
 /** The user and the settings of a connection, after the application's setup. `core/node/node-view.ts` says why they are compared. */
-import type { NodeView } from '../../../core/node/node-view.js'
-import type { Row } from './internal-queries.js'
-import type { LoginSettings } from './session-settings.js'
+import type { NodeView } from '../../../core/node/node-view.ts'
+import type { Row } from './internal-queries.ts'
+import type { LoginSettings } from './session-settings.ts'
 
 export interface SessionFacts {
   readonly database: string

@@ -1,6 +1,6 @@
 /** Tidemark's part of the set-up of an application's connection. `server`: the connection's answer to `CHECK`. */
-import { isMariadb, isOn, type Row, transactionVariable } from './internal-queries.js'
-import { assignmentsOf, defaultColumns, defaultsOn } from './session-settings.js'
+import { isMariadb, isOn, type Row, transactionVariable } from './internal-queries.ts'
+import { assignmentsOf, defaultColumns, defaultsOn } from './session-settings.ts'
 
 /** A read that waits this long for a replica's applier moves on to another server. In seconds, the least that MySQL takes. */
 const REPLICA_LOCK_WAIT = 1

@@ -1,5 +1,5 @@
 /** Asks a server how it converts times to named zones. An application's user may not read the time zone tables themselves. */
-import type { RunQuery } from './internal-queries.js'
+import type { RunQuery } from './internal-queries.ts'
 
 /** `Intl` lists one name for each zone. Of the aliases, these few show whether the tables have the old and the new ones. */
 const OTHER_NAMES = ['SYSTEM', 'UTC', 'US/Eastern', 'Asia/Kolkata', 'Europe/Kyiv']

@@ -2,7 +2,7 @@
  * Finds the one table that a statement changes. Any other form, and a name with a database, gives `undefined`.
  * Names keep their case, because `Notes` and `notes` are two tables on most servers.
  */
-import { tokenize } from './tokenize.js'
+import { tokenize } from './tokenize.ts'
 
 /** A word or a quoted name, without quotes inside. The driver would replace a placeholder by a name that the text does not show. */
 const NAME = '(?!(?:into|ignore|table|low_priority|high_priority|delayed) )(?:`|(?=[\\w$\\u0080-\\uffff]))([^\\s`"]+) (?![.?])'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Classifier } from './classifier.js'
+import { Classifier } from './classifier.ts'
 
 const classify = (text: string) => new Classifier().classify(text)
 const facts = (text: string) => classify(text).statement

@@ -1,10 +1,10 @@
 /** Decides where statements run, and keeps its decisions. */
 import { LRUCache } from 'lru-cache'
-import { skim } from '../../sql/statement/skim.js'
-import { analyse, unknownStatement } from './analyse.js'
-import { ONLY_ON, READS_CLOCK } from './builtins.js'
-import { shapeOf } from './shape.js'
-import type { Statement, StateUse } from './statement.js'
+import { skim } from '../../sql/statement/skim.ts'
+import { analyse, unknownStatement } from './analyse.ts'
+import { ONLY_ON, READS_CLOCK } from './builtins.ts'
+import { shapeOf } from './shape.ts'
+import type { Statement, StateUse } from './statement.ts'
 
 /** Everything that routing needs to know about a statement. */
 export interface Classified {

@@ -2,9 +2,9 @@
  * Tells what a view depends on, together with the views and stored functions that it reaches. Their definitions are judged by
  * the same code as a statement's text (`analyse.ts`), so they inherit every rule of it.
  */
-import { analyseQuery, nameOf } from './analyse.js'
-import { READS_CLOCK } from './builtins.js'
-import { type Token, tokenize } from './tokenize.js'
+import { analyseQuery, nameOf } from './analyse.ts'
+import { READS_CLOCK } from './builtins.ts'
+import { type Token, tokenize } from './tokenize.ts'
 
 /** A view or a stored function. Its name is in lower case, and stands for that name in every database. */
 export interface Definition {

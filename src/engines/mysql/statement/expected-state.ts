@@ -1,6 +1,6 @@
 /** Finds the state that a statement expects earlier statements to have left on its connection. */
-import { DEFINITIONS } from './builtins.js'
-import type { Token } from './tokenize.js'
+import { DEFINITIONS } from './builtins.ts'
+import type { Token } from './tokenize.ts'
 
 const QUERIES = new Set(['select', 'with', '(', 'insert', 'replace', 'update', 'delete', 'do'])
 /** These evaluate expressions too, but a variable in them may be a target. */

@@ -1,5 +1,5 @@
 /** Puts the definition of a stored program together again, whose body the semicolons have split. None of that body runs now. */
-import type { Token } from './tokenize.js'
+import type { Token } from './tokenize.ts'
 
 type Tokens = readonly Token[]
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Classifier } from './classifier.js'
+import { Classifier } from './classifier.ts'
 
 const onlyLeavesState = (text: string) => new Classifier().classify(text).statement.onlyLeavesState === true
 

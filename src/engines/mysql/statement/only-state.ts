@@ -1,5 +1,5 @@
 /** Recognizes texts whose only purpose is state for later statements: see `SqlStatement.onlyLeavesState`. */
-import type { Token } from './tokenize.js'
+import type { Token } from './tokenize.ts'
 
 const MAKES_STATE = /^(?:use|lock|prepare|xa (?:start|begin)|create(?: or replace)? temporary|handler (?:\S+ \. )?\S+ open) /
 /** These change the server or an account, run another statement, or do what the reset does. */

@@ -5,7 +5,7 @@
  * The analysis looks at no value and counts no arguments, so it gives a text and its shape the same result. The SQL fuzzer
  * checks that (`proof/fuzz/sql/shapes.ts`). Double quotes stay, because they may enclose a name.
  */
-import { ESCAPED_QUOTE, endOfComment, endOfQuote, opensComment } from './tokenize.js'
+import { ESCAPED_QUOTE, endOfComment, endOfQuote, opensComment } from './tokenize.ts'
 
 /** Skips names, variables and operators, up to the next character that may begin a value or a comment. */
 const UNCHANGED = /(?:`[^`]*`|"[^"]*"|[^'"`#/\d-]+|(?<=[\w$.@\u0080-\uffff])\d+)*/y

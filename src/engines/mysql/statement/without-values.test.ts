@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { withoutValues } from './without-values.js'
+import { withoutValues } from './without-values.ts'
 
 test.each([
   [

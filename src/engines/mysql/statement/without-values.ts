@@ -1,5 +1,5 @@
 /** Takes the values out of a MySQL text, for the lists of statements and the log. It decides no routing. */
-import { endOfComment, endOfQuote, opensComment } from './tokenize.js'
+import { endOfComment, endOfQuote, opensComment } from './tokenize.ts'
 
 /** More than the list shows, even if most of it is values. */
 const MAX_CHARACTERS = 8_000

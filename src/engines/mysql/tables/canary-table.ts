@@ -1,7 +1,7 @@
 /** The table of the canary, and the SQL for it. */
-import type { CanaryTable } from '../../sql/tables/canary.js'
-import { quotedTable } from '../../sql/tables/table-name.js'
-import { isMissingTable } from '../driver/driver-errors.js'
+import type { CanaryTable } from '../../sql/tables/canary.ts'
+import { quotedTable } from '../../sql/tables/table-name.ts'
+import { isMissingTable } from '../driver/driver-errors.ts'
 
 export function canaryTable(table: string): CanaryTable {
   const name = quotedTable(table, '`')

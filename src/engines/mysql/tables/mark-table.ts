@@ -4,11 +4,11 @@
  * The table is in the application's database, because MySQL has no schemas within a database. It has no unlogged tables
  * either, so the row names the primary's term (`REIGN`), and a row of another term counts as missing.
  */
-import { MARK_MS } from '../../../core/store/store-mark.js'
-import { type MarkTable, NO_FLOOR } from '../../sql/tables/mark-row.js'
-import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.js'
-import { errnoOf, isMissingTable } from '../driver/driver-errors.js'
-import { REIGN } from './mysql-token-store.js'
+import { MARK_MS } from '../../../core/store/store-mark.ts'
+import { type MarkTable, NO_FLOOR } from '../../sql/tables/mark-row.ts'
+import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.ts'
+import { errnoOf, isMissingTable } from '../driver/driver-errors.ts'
+import { REIGN } from './mysql-token-store.ts'
 
 const NAME = 'tidemark_store_mark'
 /** Access to the database, the table or a column is denied, the connection has no database, or its session is read-only. */

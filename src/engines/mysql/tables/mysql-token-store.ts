@@ -7,9 +7,9 @@
  * **The solution.** Each row names the reign in which it was written: one life of a primary, with no commit from another
  * primary in between. Rows of other reigns count as unknown, so such a user reads from the primary once.
  */
-import type { Position } from '../../../core/position/position.js'
-import type { TokenStore } from '../../../core/store/token-store.js'
-import { quotedTable } from '../../sql/tables/table-name.js'
+import type { Position } from '../../../core/position/position.ts'
+import type { TokenStore } from '../../../core/store/token-store.ts'
+import { quotedTable } from '../../sql/tables/table-name.ts'
 import {
   MISSING,
   type PrimaryQuery,
@@ -19,8 +19,8 @@ import {
   tableStoreOptions,
   tableTokenStore,
   withTable,
-} from '../../sql/tables/table-token-store.js'
-import { errnoOf, isMissingTable } from '../driver/driver-errors.js'
+} from '../../sql/tables/table-token-store.ts'
+import { errnoOf, isMissingTable } from '../driver/driver-errors.ts'
 
 /** Among the values of a statement, it stands for the reign of the primary that runs the statement. */
 export const REIGN = Symbol('reign')

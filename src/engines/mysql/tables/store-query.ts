@@ -1,13 +1,13 @@
 /** Runs the statements of the token store. */
 import { createHash } from 'node:crypto'
-import type { Executor } from '../../../core/database/executor.js'
-import type { Node } from '../../../core/node/node.js'
-import { onPrimaryForStore } from '../../sql/tables/store-connection.js'
-import type { PrimaryQuery } from '../../sql/tables/table-token-store.js'
-import type { Lease } from '../connections/lease.js'
-import type { MysqlNode } from '../connections/mysql-node.js'
-import type { Driver } from '../driver/driver.js'
-import { REIGN } from './mysql-token-store.js'
+import type { Executor } from '../../../core/database/executor.ts'
+import type { Node } from '../../../core/node/node.ts'
+import { onPrimaryForStore } from '../../sql/tables/store-connection.ts'
+import type { PrimaryQuery } from '../../sql/tables/table-token-store.ts'
+import type { Lease } from '../connections/lease.ts'
+import type { MysqlNode } from '../connections/mysql-node.ts'
+import type { Driver } from '../driver/driver.ts'
+import { REIGN } from './mysql-token-store.ts'
 
 export function storeQuery(executor: Executor<Lease, MysqlNode>, driver: Driver, ready: () => Promise<unknown>): PrimaryQuery {
   return (text, values) =>

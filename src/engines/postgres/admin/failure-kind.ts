@@ -1,5 +1,5 @@
-import { describeError } from '../../../core/support/describe-error.js'
-import type { FailureKind } from '../../sql/admin/connection-problem.js'
+import { describeError } from '../../../core/support/describe-error.ts'
+import type { FailureKind } from '../../sql/admin/connection-problem.ts'
 
 const INVALID_PASSWORD = '28P01'
 const INVALID_AUTHORIZATION = '28000'

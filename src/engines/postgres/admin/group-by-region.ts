@@ -1,5 +1,5 @@
-import type { PostgresNodeSpec } from '../config.js'
-import type { Inspection } from './inspect.js'
+import type { PostgresNodeSpec } from '../config.ts'
+import type { Inspection } from './inspect.ts'
 
 export interface Server {
   readonly spec: PostgresNodeSpec

@@ -1,12 +1,12 @@
 /** Finds the tables whose reads a lagging standby cannot serve: those of the commits that it has not applied. */
 import type pg from 'pg'
-import { LATEST_WAIT_MS } from '../../../core/routing/wait-allowance.js'
-import type { Problem, ServerStatus } from '../../sql/admin/admin.js'
-import type { PostgresNodeSpec } from '../config.js'
-import type { Driver } from '../driver/driver.js'
-import { FILES_QUERY, type FileRow, TableFiles } from '../server/table-files.js'
-import { CHANGES, linesOf, MAY_READ_LOG } from '../server/table-log-grants.js'
-import { type Inspection, onConnection } from './inspect.js'
+import { LATEST_WAIT_MS } from '../../../core/routing/wait-allowance.ts'
+import type { Problem, ServerStatus } from '../../sql/admin/admin.ts'
+import type { PostgresNodeSpec } from '../config.ts'
+import type { Driver } from '../driver/driver.ts'
+import { FILES_QUERY, type FileRow, TableFiles } from '../server/table-files.ts'
+import { CHANGES, linesOf, MAY_READ_LOG } from '../server/table-log-grants.ts'
+import { type Inspection, onConnection } from './inspect.ts'
 
 const MAX_NAMED = 8
 const EVERYTHING = 'all tables (DDL)'

@@ -1,10 +1,10 @@
 /** Finds regions whose newest writes do not arrive in another region, although every server seems well. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { splitTimeline } from '../../../core/position/timeline.js'
-import type { Driver } from '../driver/driver.js'
-import type { Server } from './group-by-region.js'
-import { onConnection, type ServerFacts } from './inspect.js'
-import { queryPositions } from './region-facts.js'
+import { splitTimeline } from '../../../core/position/timeline.ts'
+import type { Driver } from '../driver/driver.ts'
+import type { Server } from './group-by-region.ts'
+import { onConnection, type ServerFacts } from './inspect.ts'
+import { queryPositions } from './region-facts.ts'
 
 /** Between continents, writes take less than a second to arrive. */
 const ARRIVAL_MS = 3_000

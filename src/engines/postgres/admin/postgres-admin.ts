@@ -1,14 +1,14 @@
 /** PostgreSQL for `tidemark status`. The servers may belong to several regions. */
-import type { Admin, AdminConfig, ServerGroup } from '../../sql/admin/admin.js'
-import { authorityUrls } from '../connections/authority.js'
-import { loadDriver } from '../driver/driver.js'
-import { nodeSpecs } from '../node-specs.js'
-import { tidemark } from '../tidemark.js'
-import { groupByRegion } from './group-by-region.js'
-import { inspect } from './inspect.js'
-import { findLackingTables } from './lacking-tables.js'
-import { findLateRegions } from './late-regions.js'
-import { ADVICE, examined } from './server-problems.js'
+import type { Admin, AdminConfig, ServerGroup } from '../../sql/admin/admin.ts'
+import { authorityUrls } from '../connections/authority.ts'
+import { loadDriver } from '../driver/driver.ts'
+import { nodeSpecs } from '../node-specs.ts'
+import { tidemark } from '../tidemark.ts'
+import { groupByRegion } from './group-by-region.ts'
+import { inspect } from './inspect.ts'
+import { findLackingTables } from './lacking-tables.ts'
+import { findLateRegions } from './late-regions.ts'
+import { ADVICE, examined } from './server-problems.ts'
 
 /** Throws `ConfigurationError` for URLs that cannot be used. */
 export function postgresAdmin(urls: readonly string[], config: AdminConfig): Admin {

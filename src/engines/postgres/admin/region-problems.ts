@@ -1,9 +1,9 @@
 /** Finds what stops the replication between a region and the other regions, in either direction. */
 
-import { duration } from '../../../core/support/duration.js'
-import type { Problem } from '../../sql/admin/admin.js'
-import { lacksPositions, NEEDS_RULE, type Subscription } from '../regions/subscriptions.js'
-import type { RegionFacts } from './region-facts.js'
+import { duration } from '../../../core/support/duration.ts'
+import type { Problem } from '../../sql/admin/admin.ts'
+import { lacksPositions, NEEDS_RULE, type Subscription } from '../regions/subscriptions.ts'
+import type { RegionFacts } from './region-facts.ts'
 
 /**
  * A subscription that has received nothing for this long is a problem. Connected regions send each other a message twice a

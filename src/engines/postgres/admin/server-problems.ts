@@ -1,14 +1,14 @@
 /** Finds what endangers the guarantee on a PostgreSQL server, or makes it expensive. Pure functions of the server's answers. */
 
-import { duration } from '../../../core/support/duration.js'
-import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
-import { connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.js'
-import { isPrimary, longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.js'
-import { BALANCING_PGPOOL } from '../connections/identify/pgpool.js'
-import type { Inspection, InspectionFailure, ServerFacts } from './inspect.js'
-import { type LackingTables, lackingTablesProblems } from './lacking-tables.js'
-import { regionProblems } from './region-problems.js'
-import { tlsAdvice } from './tls-advice.js'
+import { duration } from '../../../core/support/duration.ts'
+import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.ts'
+import { connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.ts'
+import { isPrimary, longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.ts'
+import { BALANCING_PGPOOL } from '../connections/identify/pgpool.ts'
+import type { Inspection, InspectionFailure, ServerFacts } from './inspect.ts'
+import { type LackingTables, lackingTablesProblems } from './lacking-tables.ts'
+import { regionProblems } from './region-problems.ts'
+import { tlsAdvice } from './tls-advice.ts'
 
 const MIN_VERSION = 130_000
 

@@ -1,9 +1,9 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
-import type { EntryBoard } from '../../../core/commit-wait/entry.js'
-import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.js'
-import type { OwnLease } from './application/lease.js'
-import { runInternalQuery } from './internal/latest-query.js'
-import type { PostgresNode } from './postgres-node.js'
+import type { EntryBoard } from '../../../core/commit-wait/entry.ts'
+import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.ts'
+import type { OwnLease } from './application/lease.ts'
+import { runInternalQuery } from './internal/latest-query.ts'
+import type { PostgresNode } from './postgres-node.ts'
 
 const LOOK = `SELECT ${SHOWN_ENTRIES} AS shown`
 type Row = { readonly shown: string | null }

@@ -3,13 +3,13 @@
  * in the views, policies and functions that it reaches. No view lists a setting such as `app.tenant`, so the servers are
  * asked for each name when a read first uses it. `settings-watch.ts` keeps their answers up to date.
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Node } from '../../../core/node/node.js'
-import { isSameValue } from '../server/settings-sample.js'
-import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.js'
-import { UNKNOWN_SETTINGS_WARNING } from '../statement/text/session-use.js'
-import type { SettingsWatch } from './identify/settings-watch.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Node } from '../../../core/node/node.ts'
+import { isSameValue } from '../server/settings-sample.ts'
+import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.ts'
+import { UNKNOWN_SETTINGS_WARNING } from '../statement/text/session-use.ts'
+import type { SettingsWatch } from './identify/settings-watch.ts'
 
 /** A read that names a setting beyond these runs on the primary. */
 const MAX_NAMES = 1_000

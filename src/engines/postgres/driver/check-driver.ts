@@ -7,7 +7,7 @@
  * - Without `getTransactionStatus`, it would not notice a transaction that a caller has left open. The next caller's
  *   write would be acknowledged, and never committed.
  */
-import { ConfigurationError } from '../../../core/support/errors.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
 
 /** The members by their owner. `readyForQuery` is missing: it exists only after an answer. */
 const MEMBERS = {

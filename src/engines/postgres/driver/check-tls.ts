@@ -3,8 +3,8 @@
  * does not know, and then connects in plain text. libpq refuses most of them.
  */
 import type pg from 'pg'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { Driver } from './driver.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { Driver } from './driver.ts'
 
 /** An option about TLS, by the names of libpq and of other drivers, behind any separator that people write. */
 const MENTION = /[?&;#,/\s](?:amp;)?\s*(\w*(?:ssl|tls)[\w-]*|encrypt|channel[_-]?binding)\s*(?:[=:]\s*([^?&;#]*)|(?=&|$))/gi

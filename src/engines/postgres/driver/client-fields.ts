@@ -1,6 +1,6 @@
 /** The fields of a `pg.Client`, for a client that may have no connection. Tracers, loggers and ORMs read them. */
 import type pg from 'pg'
-import type { Connection, Driver } from './driver.js'
+import type { Connection, Driver } from './driver.ts'
 
 /** The public fields, and the private ones that the driver's own `cancel` and its pool read. */
 const FIELDS = [

@@ -1,5 +1,5 @@
 import type pg from 'pg'
-import type { Driver, QueryInput } from './driver.js'
+import type { Driver, QueryInput } from './driver.ts'
 
 /**
  * Makes the result that the driver would give for `input`, with its `rowMode` and its type parsers. The rows of `raw` are

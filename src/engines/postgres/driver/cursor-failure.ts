@@ -6,8 +6,8 @@
  */
 
 import { promisify } from 'node:util'
-import { setImmediate } from '../../../core/support/timers.js'
-import type { Submittable } from './submittable.js'
+import { setImmediate } from '../../../core/support/timers.ts'
+import type { Submittable } from './submittable.ts'
 
 type Callback = (error?: unknown) => void
 

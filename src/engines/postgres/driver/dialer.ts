@@ -9,9 +9,9 @@
 
 import type { Duplex } from 'node:stream'
 import type pg from 'pg'
-import type { Clock, Timer } from '../../../core/support/clock.js'
-import { type LimitOptions, within } from '../../../core/support/settle-within.js'
-import { connectClient, destroy } from './driver.js'
+import type { Clock, Timer } from '../../../core/support/clock.ts'
+import { type LimitOptions, within } from '../../../core/support/settle-within.ts'
+import { connectClient, destroy } from './driver.ts'
 
 /** A server has not answered by the deadline. */
 export class LateError extends Error {

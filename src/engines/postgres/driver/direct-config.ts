@@ -1,6 +1,6 @@
 import type pg from 'pg'
-import { withUser } from './client-config.js'
-import type { Driver } from './driver.js'
+import { withUser } from './client-config.ts'
+import type { Driver } from './driver.ts'
 
 const PARTS = /^[^/]*\/\/(?:([^:/?#]*)(?::([^/?#]*))?@)?[^/?#]*\/?([^?#]*)(?:\?([^#]*))?/
 

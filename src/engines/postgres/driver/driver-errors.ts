@@ -1,8 +1,8 @@
 /** Decides what an error of the driver or the server means for routing. SQLSTATE codes: PostgreSQL manual, appendix A. */
 
-import type { RerouteReason } from '../../../core/events/events.js'
-import { ServerReplacedError } from '../server/answerer.js'
-import { codeOf } from '../statement/catalog/error-code.js'
+import type { RerouteReason } from '../../../core/events/events.ts'
+import { ServerReplacedError } from '../server/answerer.ts'
+import { codeOf } from '../statement/catalog/error-code.ts'
 
 export const UNDEFINED_TABLE = '42P01'
 export const QUERY_CANCELED = '57014'

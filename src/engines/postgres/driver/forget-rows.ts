@@ -5,7 +5,7 @@
  * generation, so all that it can reach survives until the next full collection: the query, its result, and our callback with its
  * caller's state. The sender therefore drops its callback once it has been called, and empties the finished query.
  */
-import type { Connection } from './driver-query.js'
+import type { Connection } from './driver-query.ts'
 
 /** Private members of the driver. If it renames them, rows only live longer. */
 export interface SentQuery {

@@ -3,7 +3,7 @@
  * which an application's fake timers may hold back. So this file does what that tick would do, through the pool's private members.
  */
 import type pg from 'pg'
-import type { Connection } from './driver.js'
+import type { Connection } from './driver.ts'
 
 interface IdleItem {
   readonly client: Connection

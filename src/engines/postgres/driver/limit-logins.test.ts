@@ -2,8 +2,8 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
-import { VirtualClock } from '../../../core/support/virtual-clock.js'
-import { limitLogins } from './limit-logins.js'
+import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { limitLogins } from './limit-logins.ts'
 
 const PASSWORD_REQUEST = Buffer.from('R\0\0\0\x08\0\0\0\x03')
 

@@ -1,6 +1,6 @@
 import type pg from 'pg'
-import type { Timer } from '../../../core/support/clock.js'
-import { destroy } from './driver.js'
+import type { Timer } from '../../../core/support/clock.ts'
+import { destroy } from './driver.ts'
 
 /** An option of the pool for adapters: an ORM limits the login separately from the wait for a free connection. */
 export const LOGIN_TIMEOUT_MS = Symbol('login timeout')

@@ -6,12 +6,12 @@
  * - for queries that must all reach the same server: {@link OwnConnection.run}
  */
 import type pg from 'pg'
-import type { Clock, Timer } from '../../../core/support/clock.js'
-import { inBackground } from '../../../core/support/in-background.js'
-import { type LimitOptions, settleWithin, within } from '../../../core/support/settle-within.js'
-import { SERVER_LIMIT } from './dialer.js'
-import { connectClient, type Driver, destroy, OWN_TYPES } from './driver.js'
-import { codeOf } from './driver-errors.js'
+import type { Clock, Timer } from '../../../core/support/clock.ts'
+import { inBackground } from '../../../core/support/in-background.ts'
+import { type LimitOptions, settleWithin, within } from '../../../core/support/settle-within.ts'
+import { SERVER_LIMIT } from './dialer.ts'
+import { connectClient, type Driver, destroy, OWN_TYPES } from './driver.ts'
+import { codeOf } from './driver-errors.ts'
 
 const IDLE_MS = 3_000
 /** How long the server may take for its side of an orderly end. */

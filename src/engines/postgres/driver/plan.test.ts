@@ -1,8 +1,8 @@
 /** Rules whose loss does harm only in a race, which no test on real servers can arrange. */
 import { expect, test } from 'vitest'
-import type { InternalQueries } from '../server/internal-queries.js'
-import { ALONE, type Facts, needsNoPlan, planFor } from './plan.js'
-import type { DriverStep } from './steps.js'
+import type { InternalQueries } from '../server/internal-queries.ts'
+import { ALONE, type Facts, needsNoPlan, planFor } from './plan.ts'
+import type { DriverStep } from './steps.ts'
 
 const NAMES = ['position', 'capture', 'check', 'whichServer']
 const internalQueries = Object.fromEntries(

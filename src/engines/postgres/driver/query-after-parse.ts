@@ -1,6 +1,6 @@
 import type pg from 'pg'
-import { OWN_TYPES } from '../server/own-types.js'
-import { type Connection, queryClassOf, type Wire } from './driver-query.js'
+import { OWN_TYPES } from '../server/own-types.ts'
+import { type Connection, queryClassOf, type Wire } from './driver-query.ts'
 
 /**
  * Has the server parse `unused` without running it, and then runs `text` in the same request and transaction. Resolves to

@@ -1,5 +1,5 @@
 /** The driver's option `query_timeout`. A pool may have it, and a statement may have its own. */
-import type { Connection, QueryInput } from './driver-query.js'
+import type { Connection, QueryInput } from './driver-query.ts'
 
 /** An option of a query that is missing in the driver's types. */
 export interface TimedQuery {

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import type pg from 'pg'
-import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
-import type { Connection, Driver } from './driver.js'
+import { clearTimeout, setTimeout } from '../../../core/support/timers.ts'
+import type { Connection, Driver } from './driver.ts'
 
 /** How long a caller waits for the server to take a cancel request. */
 export const CONFIRM_MS = 1_000

@@ -7,9 +7,9 @@
  * request is taken out of the pool's private queue, as the pool's own time-out does.
  */
 import type pg from 'pg'
-import type { Withdraw } from '../../../core/fairness/pool-turns.js'
-import { queueMicrotask } from '../../../core/support/timers.js'
-import type { Connection } from './driver.js'
+import type { Withdraw } from '../../../core/fairness/pool-turns.ts'
+import { queueMicrotask } from '../../../core/support/timers.ts'
+import type { Connection } from './driver.ts'
 
 interface Pending {
   callback(error: Error): void

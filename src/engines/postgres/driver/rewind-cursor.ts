@@ -3,7 +3,7 @@
  * inside. Other submittables, such as COPY, offer no way to start over.
  */
 import type { EventEmitter } from 'node:events'
-import type { Submittable } from './submittable.js'
+import type { Submittable } from './submittable.ts'
 
 type Read = [rows: number, callback: unknown]
 

@@ -1,6 +1,6 @@
 /** Compares the option `types` of two servers. Otherwise one row would read differently, by the server that happens to answer. */
 import type pg from 'pg'
-import type { Driver } from './driver.js'
+import type { Driver } from './driver.ts'
 
 /** Every built-in type has a lower OID. */
 const FIRST_USER_OID = 16_384

@@ -1,13 +1,13 @@
 /** Sends the requests of a plan. */
 import type pg from 'pg'
-import { nextTick, queueMicrotask } from '../../../core/support/timers.js'
-import { OWN_TYPES } from '../server/own-types.js'
-import { type Connection, prepareInput, type QueryCallback, type QueryInput, send, setPipelined } from './driver.js'
-import { avoidQueryClass, queryClassOf } from './driver-query.js'
-import { forgetRows, newestQuery, type SentQuery } from './forget-rows.js'
-import type { TimedQuery } from './query-timeout.js'
-import { Progress, requestClassOf, restoreCopies } from './request.js'
-import { type DriverStep, type Plan, Reply } from './steps.js'
+import { nextTick, queueMicrotask } from '../../../core/support/timers.ts'
+import { OWN_TYPES } from '../server/own-types.ts'
+import { type Connection, prepareInput, type QueryCallback, type QueryInput, send, setPipelined } from './driver.ts'
+import { avoidQueryClass, queryClassOf } from './driver-query.ts'
+import { forgetRows, newestQuery, type SentQuery } from './forget-rows.ts'
+import type { TimedQuery } from './query-timeout.ts'
+import { Progress, requestClassOf, restoreCopies } from './request.ts'
+import { type DriverStep, type Plan, Reply } from './steps.ts'
 
 /** The application's statement. */
 export interface Given {

@@ -1,7 +1,7 @@
 /** Makes a statement's values independent of the application's objects: see `copy-values.ts`. */
-import { copyValues } from '../../sql/pool/copy-values.js'
-import type { Driver } from './driver.js'
-import type { QueryClass, Wire } from './driver-query.js'
+import { copyValues } from '../../sql/pool/copy-values.ts'
+import type { Driver } from './driver.ts'
+import type { QueryClass, Wire } from './driver-query.ts'
 
 type Serialize = (value: unknown) => unknown
 

@@ -1,8 +1,8 @@
 /** One connection for pieces of Tidemark's own work that come in bursts, such as look-ups during a migration. */
 import type pg from 'pg'
-import type { Clock } from '../../../core/support/clock.js'
-import type { Driver } from './driver.js'
-import { OwnConnection } from './own-connection.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import type { Driver } from './driver.ts'
+import { OwnConnection } from './own-connection.ts'
 
 /** How long the connection waits for further work. */
 const LINGER_MS = 1_000

@@ -1,14 +1,14 @@
 /** Cursors, streams and other objects that send themselves: the driver calls them submittables. */
 
 import type { EventEmitter } from 'node:events'
-import { nextTick } from '../../../core/support/timers.js'
-import { hearInThisContext, inThisContext } from '../../sql/connections/callers-context.js'
-import { copyValues } from '../../sql/pool/copy-values.js'
-import { HeldRows } from '../../sql/pool/held-rows.js'
-import type { Connection } from './driver.js'
-import { isServerError } from './driver-errors.js'
-import type { QueryClass } from './driver-query.js'
-import { fixedValues } from './serialize-values.js'
+import { nextTick } from '../../../core/support/timers.ts'
+import { hearInThisContext, inThisContext } from '../../sql/connections/callers-context.ts'
+import { copyValues } from '../../sql/pool/copy-values.ts'
+import { HeldRows } from '../../sql/pool/held-rows.ts'
+import type { Connection } from './driver.ts'
+import { isServerError } from './driver-errors.ts'
+import type { QueryClass } from './driver-query.ts'
+import { fixedValues } from './serialize-values.ts'
 
 /** The common methods of `pg-cursor`, `pg-query-stream`, `pg-copy-streams` and the driver's own `Query`. */
 export interface Submittable {

@@ -1,8 +1,8 @@
 /** What a checked-out client needs from its pool, and what it tells the pool. */
-import type { SqlCheckoutOptions } from '../../sql/pool/checkout.js'
-import type { Connection, Driver } from '../driver/driver.js'
-import type { PostgresTypes } from '../postgres-types.js'
-import type { Statements } from '../send/statements.js'
+import type { SqlCheckoutOptions } from '../../sql/pool/checkout.ts'
+import type { Connection, Driver } from '../driver/driver.ts'
+import type { PostgresTypes } from '../postgres-types.ts'
+import type { Statements } from '../send/statements.ts'
 
 export interface CheckoutOptions extends SqlCheckoutOptions<PostgresTypes> {
   readonly driver: Driver

@@ -1,5 +1,5 @@
-import type { Checkout } from './checkout.js'
-import { RoutedClient } from './routed-client.js'
+import type { Checkout } from './checkout.ts'
+import { RoutedClient } from './routed-client.ts'
 
 /** Only for the driver's clients, which are few and long-lived. An entry per checkout would double the garbage collector's work. */
 export const lentCheckouts = new WeakMap<object, Checkout>()

@@ -3,10 +3,10 @@
  * a free one of the pool. No server knows a virtual PID (`virtual-pid.ts`), so these clients handle such a request themselves.
  */
 import type pg from 'pg'
-import { type Callback, callBack } from '../../sql/pool/callback.js'
-import type { QueryInput } from '../driver/driver.js'
-import { isSubmittable } from '../driver/submittable.js'
-import { cancelByVirtualPid } from '../send/virtual-pid.js'
+import { type Callback, callBack } from '../../sql/pool/callback.ts'
+import type { QueryInput } from '../driver/driver.ts'
+import { isSubmittable } from '../driver/submittable.ts'
+import { cancelByVirtualPid } from '../send/virtual-pid.ts'
 
 type Query = (this: pg.Client, ...args: unknown[]) => unknown
 

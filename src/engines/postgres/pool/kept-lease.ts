@@ -1,12 +1,12 @@
 /** The lease (the use of one connection) that a client holds from one statement to the next. */
 
-import type { Lease } from '../connections/application/lease.js'
-import type { Pooler } from '../connections/identify/pooler.js'
-import type { Connection } from '../driver/driver.js'
-import type { InternalQueries } from '../server/internal-queries.js'
-import type { ServerIdentity } from '../server/position-query.js'
-import type { SearchPath, StateUse } from '../statement/index.js'
-import type { SequenceUse } from '../statement/text/session-use.js'
+import type { Lease } from '../connections/application/lease.ts'
+import type { Pooler } from '../connections/identify/pooler.ts'
+import type { Connection } from '../driver/driver.ts'
+import type { InternalQueries } from '../server/internal-queries.ts'
+import type { ServerIdentity } from '../server/position-query.ts'
+import type { SearchPath, StateUse } from '../statement/index.ts'
+import type { SequenceUse } from '../statement/text/session-use.ts'
 
 /**
  * Wraps the lease of a client that keeps its connection. The code that sends a statement calls `release` after each

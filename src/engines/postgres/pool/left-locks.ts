@@ -1,7 +1,7 @@
 /** Tells the operator when a client is released while it holds an advisory lock. The reset of its connection ends the lock. */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import { type Connection, OWN_TYPES, send } from '../driver/driver.js'
-import type { Statement } from '../statement/index.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import { type Connection, OWN_TYPES, send } from '../driver/driver.ts'
+import type { Statement } from '../statement/index.ts'
 
 const TAKES_LOCK = /^pg_(try_)?advisory_lock(_shared)?$/
 const HELD = "SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_catalog.pg_backend_pid() LIMIT 1"

@@ -1,11 +1,11 @@
 /** The client object that `connect()` gives to an application inside a session. */
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
-import { ClientEvents, type Listener } from '../driver/client-events.js'
-import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } from '../driver/client-fields.js'
-import { type Connection, type Driver, isDestroyed } from '../driver/driver.js'
-import { Checkout } from './checkout.js'
-import type { CheckoutOptions } from './checkout-options.js'
+import { ClientEvents, type Listener } from '../driver/client-events.ts'
+import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } from '../driver/client-fields.ts'
+import { type Connection, type Driver, isDestroyed } from '../driver/driver.ts'
+import { Checkout } from './checkout.ts'
+import type { CheckoutOptions } from './checkout-options.ts'
 
 const FORWARDED = ['notification', 'notice', 'end', 'error']
 

@@ -4,11 +4,11 @@
  * At a timeout, the driver closes a connection that pipelines. The client would lose its settings and locks. So
  * Tidemark cancels the statement first, and the connection stays. The driver's own timer is only the last resort.
  */
-import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
-import type { Connection, QueryInput } from '../driver/driver.js'
-import { DRIVER_TIMEOUT } from '../driver/driver-errors.js'
-import { timeoutOf } from '../driver/query-timeout.js'
-import { withSettings } from '../driver/with-settings.js'
+import { clearTimeout, setTimeout } from '../../../core/support/timers.ts'
+import type { Connection, QueryInput } from '../driver/driver.ts'
+import { DRIVER_TIMEOUT } from '../driver/driver-errors.ts'
+import { timeoutOf } from '../driver/query-timeout.ts'
+import { withSettings } from '../driver/with-settings.ts'
 
 /** Longer than `Interrupt` waits for a cancelled statement. */
 const DRIVER_LATER_MS = 2_000

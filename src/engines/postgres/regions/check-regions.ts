@@ -1,11 +1,11 @@
 /** Checks at the start of a process whether the regions can tell each other their positions. */
-import type { Database } from '../../../core/database/database.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { PostgresNodeSpec } from '../config.js'
-import type { Lease } from '../connections/application/lease.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import { CREATE_REGION_TABLE } from './region-table.js'
-import { lacksPositions, NEEDS_RULE, SUBSCRIPTIONS, type Subscription, WITHOUT_RULE, type WithoutRule } from './subscriptions.js'
+import type { Database } from '../../../core/database/database.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { PostgresNodeSpec } from '../config.ts'
+import type { Lease } from '../connections/application/lease.ts'
+import type { PostgresNode } from '../connections/postgres-node.ts'
+import { CREATE_REGION_TABLE } from './region-table.ts'
+import { lacksPositions, NEEDS_RULE, SUBSCRIPTIONS, type Subscription, WITHOUT_RULE, type WithoutRule } from './subscriptions.ts'
 
 const CHECK_TIMEOUT_MS = 5_000
 

@@ -2,11 +2,11 @@
  * The table `tidemark_regions`. In its rows, the regions tell each other their positions: see
  * `core/regions/region-rows.ts`.
  */
-import { arrivedOf, type RegionRows } from '../../../core/regions/region-rows.js'
-import { formatLsn, parseLsn } from '../server/lsn.js'
-import type { PostgresSessionImpl } from '../session.js'
-import { monitorFirst } from '../tables/monitor-first.js'
-import type { PrimaryQuery } from '../tables/postgres-token-store.js'
+import { arrivedOf, type RegionRows } from '../../../core/regions/region-rows.ts'
+import { formatLsn, parseLsn } from '../server/lsn.ts'
+import type { PostgresSessionImpl } from '../session.ts'
+import { monitorFirst } from '../tables/monitor-first.ts'
+import type { PrimaryQuery } from '../tables/postgres-token-store.ts'
 
 /** Creates the table and its publication. To be run on the primary of every region, before the regions subscribe. */
 export const CREATE_REGION_TABLE = `CREATE TABLE tidemark_regions (lineage text, position pg_lsn, PRIMARY KEY (lineage, position));

@@ -6,11 +6,11 @@
  * Tidemark asks a replica that is behind, and has reads in progress, which of them wait for a lock.
  */
 
-import type { Executor } from '../../../core/database/executor.js'
-import type { Node } from '../../../core/node/node.js'
-import type { Lease } from '../connections/application/lease.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import { BlockedReadError } from '../driver/driver-errors.js'
+import type { Executor } from '../../../core/database/executor.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { Lease } from '../connections/application/lease.ts'
+import type { PostgresNode } from '../connections/postgres-node.ts'
+import { BlockedReadError } from '../driver/driver-errors.ts'
 
 /** A replica that is less behind releases a lock about when the primary does. */
 const BEHIND_MS = 1_000

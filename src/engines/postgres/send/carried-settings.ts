@@ -10,12 +10,12 @@
  *
  * `search_path` is the exception: it may travel only with the value that connections start with (`starting-path.ts`).
  */
-import type { ClientStatement } from '../../sql/pool/held-connection.js'
-import type { PostgresTypes } from '../postgres-types.js'
-import { literal, parseSearchPath } from '../statement/index.js'
-import type { Operand } from '../statement/text/constant-settings.js'
-import { settingName } from '../statement/text/session-use.js'
-import { valuesOf } from './local-settings.js'
+import type { ClientStatement } from '../../sql/pool/held-connection.ts'
+import type { PostgresTypes } from '../postgres-types.ts'
+import { literal, parseSearchPath } from '../statement/index.ts'
+import type { Operand } from '../statement/text/constant-settings.ts'
+import { settingName } from '../statement/text/session-use.ts'
+import { valuesOf } from './local-settings.ts'
 
 const TRAVELS = new RegExp(
   `^(${[

@@ -8,15 +8,15 @@
  * So Tidemark asks in a transaction of its own and leaves that open, which makes the pooler keep the session. The text then
  * goes with a COMMIT in front. The session is never idle in between.
  */
-import type { Lease } from '../connections/application/lease.js'
-import type { PooledRow } from '../connections/identify/pooler.js'
-import { hasAllAnswers } from '../driver/driver.js'
-import { type Given, sendPlan } from '../driver/send-plan.js'
-import type { Plan, Reply } from '../driver/steps.js'
-import { whenSettled } from '../driver/submittable.js'
-import { ServerReplacedError } from '../server/answerer.js'
-import { sendAndIdentify } from './short-answer.js'
-import { hidePrefix, withPrefix } from './text-prefix.js'
+import type { Lease } from '../connections/application/lease.ts'
+import type { PooledRow } from '../connections/identify/pooler.ts'
+import { hasAllAnswers } from '../driver/driver.ts'
+import { type Given, sendPlan } from '../driver/send-plan.ts'
+import type { Plan, Reply } from '../driver/steps.ts'
+import { whenSettled } from '../driver/submittable.ts'
+import { ServerReplacedError } from '../server/answerer.ts'
+import { sendAndIdentify } from './short-answer.ts'
+import { hidePrefix, withPrefix } from './text-prefix.ts'
 
 const PREFIX = ['COMMIT']
 

@@ -5,19 +5,19 @@
  * and undoes it. Later clients get a copy of that answer.
  */
 import type pg from 'pg'
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import { RecentMap } from '../../../core/support/recent-map.js'
-import type { ClientStatement } from '../../sql/pool/held-connection.js'
-import type { Lease } from '../connections/application/lease.js'
-import { copyResult } from '../driver/copy-result.js'
-import { type Driver, OWN_TYPES, statementText } from '../driver/driver.js'
-import type { Reply } from '../driver/steps.js'
-import type { PostgresTypes } from '../postgres-types.js'
-import type { CarriedSettings } from './carried-settings.js'
-import { valuesOf } from './local-settings.js'
-import { sendStatement } from './send.js'
-import { adviceForPath, isSamePath, startingPath } from './starting-path.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import { RecentMap } from '../../../core/support/recent-map.ts'
+import type { ClientStatement } from '../../sql/pool/held-connection.ts'
+import type { Lease } from '../connections/application/lease.ts'
+import { copyResult } from '../driver/copy-result.ts'
+import { type Driver, OWN_TYPES, statementText } from '../driver/driver.ts'
+import type { Reply } from '../driver/steps.ts'
+import type { PostgresTypes } from '../postgres-types.ts'
+import type { CarriedSettings } from './carried-settings.ts'
+import { valuesOf } from './local-settings.ts'
+import { sendStatement } from './send.ts'
+import { adviceForPath, isSamePath, startingPath } from './starting-path.ts'
 
 type Sent = ClientStatement<PostgresTypes>
 

@@ -1,9 +1,9 @@
 /** Compares the write policy with the server's own settings. */
-import type { Database } from '../../../core/database/database.js'
-import type { PostgresNodeSpec } from '../config.js'
-import type { Lease } from '../connections/application/lease.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import { standbysWaitedFor } from './remote-apply.js'
+import type { Database } from '../../../core/database/database.ts'
+import type { PostgresNodeSpec } from '../config.ts'
+import type { Lease } from '../connections/application/lease.ts'
+import type { PostgresNode } from '../connections/postgres-node.ts'
+import { standbysWaitedFor } from './remote-apply.ts'
 
 const COMPARE_TIMEOUT_MS = 5_000
 

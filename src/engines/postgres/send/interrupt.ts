@@ -1,9 +1,9 @@
 /** Ends statements: a signal may cancel them, and afterwards their connection goes back to the pool. */
 
-import { Interrupt } from '../../sql/send/interrupt.js'
-import type { Lease } from '../connections/application/lease.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import { breaksConnection, isDriverTimeout, isOutdatedPlan } from '../driver/driver-errors.js'
+import { Interrupt } from '../../sql/send/interrupt.ts'
+import type { Lease } from '../connections/application/lease.ts'
+import type { PostgresNode } from '../connections/postgres-node.ts'
+import { breaksConnection, isDriverTimeout, isOutdatedPlan } from '../driver/driver-errors.ts'
 
 export { Interrupt }
 

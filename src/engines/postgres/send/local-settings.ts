@@ -5,10 +5,10 @@
  * another value the second time. So the replica is asked for the value at once: later it may have died.
  */
 import type pg from 'pg'
-import type { ClientStatement, Effect } from '../../sql/pool/held-connection.js'
-import { OWN_TYPES, statementText } from '../driver/driver.js'
-import type { PostgresTypes } from '../postgres-types.js'
-import { pinsTransaction } from '../transaction-rule.js'
+import type { ClientStatement, Effect } from '../../sql/pool/held-connection.ts'
+import { OWN_TYPES, statementText } from '../driver/driver.ts'
+import type { PostgresTypes } from '../postgres-types.ts'
+import { pinsTransaction } from '../transaction-rule.ts'
 
 type Statement = ClientStatement<PostgresTypes>
 

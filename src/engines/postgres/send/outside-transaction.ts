@@ -7,10 +7,10 @@
  * Lasting settings around it are no alternative: after its error, the server would skip their reset, and the writer would get them.
  */
 import type pg from 'pg'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { settingsOf } from '../connections/application/transaction-settings.js'
-import { type Connection, OWN_TYPES, sendAndWait } from '../driver/driver.js'
-import type { Statement } from '../statement/index.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { settingsOf } from '../connections/application/transaction-settings.ts'
+import { type Connection, OWN_TYPES, sendAndWait } from '../driver/driver.ts'
+import type { Statement } from '../statement/index.ts'
 
 const CHOOSE_TABLE: readonly string[] = ['search_path']
 /** VACUUM changes neither rows nor definitions, so it needs none of the others. */

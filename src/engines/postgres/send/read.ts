@@ -1,16 +1,16 @@
 /** Sends one read that holds no connection afterwards, with the position queries that its form needs. */
 import type pg from 'pg'
-import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.js'
-import type { PooledRow } from '../connections/identify/pooler.js'
-import type { QueryInput } from '../driver/driver.js'
-import type { Fetches } from '../driver/plan.js'
-import type { Reply } from '../driver/steps.js'
-import { ServerReplacedError } from '../server/answerer.js'
-import { boundIn } from '../server/read-bound.js'
-import type { Statement } from '../statement/index.js'
-import { finish, type Sending } from './interrupt.js'
-import { checkedIn, commitIn, sendStatement } from './send.js'
-import { shortQueriesOf } from './short-answer.js'
+import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.ts'
+import type { PooledRow } from '../connections/identify/pooler.ts'
+import type { QueryInput } from '../driver/driver.ts'
+import type { Fetches } from '../driver/plan.ts'
+import type { Reply } from '../driver/steps.ts'
+import { ServerReplacedError } from '../server/answerer.ts'
+import { boundIn } from '../server/read-bound.ts'
+import type { Statement } from '../statement/index.ts'
+import { finish, type Sending } from './interrupt.ts'
+import { checkedIn, commitIn, sendStatement } from './send.ts'
+import { shortQueriesOf } from './short-answer.ts'
 
 export interface SendingRead extends Sending {
   /** Returns the statement for the driver. When the read is sent again, its time-out is shorter. */

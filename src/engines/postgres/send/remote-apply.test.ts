@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { standbysWaitedFor } from './remote-apply.js'
+import { standbysWaitedFor } from './remote-apply.ts'
 
 test.each<[string, number]>([
   ['', 0],

@@ -9,13 +9,13 @@
  * would need a transaction block, and some statements cannot run in one. The statement waits for the answer to the SET:
  * pipelined behind a SET that fails, it would commit without the standbys.
  */
-import type { Clock, Timer } from '../../../core/support/clock.js'
-import { type Lease, PooledLease } from '../connections/application/lease.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import { destroy, type QueryInput, sendAndWait } from '../driver/driver.js'
-import { timeoutOf } from '../driver/query-timeout.js'
-import { Reply } from '../driver/steps.js'
-import { type Sendable, sendStatement } from './send.js'
+import type { Clock, Timer } from '../../../core/support/clock.ts'
+import { type Lease, PooledLease } from '../connections/application/lease.ts'
+import type { PostgresNode } from '../connections/postgres-node.ts'
+import { destroy, type QueryInput, sendAndWait } from '../driver/driver.ts'
+import { timeoutOf } from '../driver/query-timeout.ts'
+import { Reply } from '../driver/steps.ts'
+import { type Sendable, sendStatement } from './send.ts'
 
 /** Makes the COMMIT of an open transaction wait for standbys. To be sent before the COMMIT. */
 export const REMOTE_APPLY_LOCAL = "SET LOCAL synchronous_commit = 'remote_apply'"

@@ -1,5 +1,5 @@
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import { ConnectionView } from '../server/connection-view.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import { ConnectionView } from '../server/connection-view.ts'
 
 const ONE_SET = /^\s*set\s+(?:session\s+)?(?:time\s+zone\s+|(\w+)(?:\s*=\s*|\s+to\s+))(?:'([^'\\]*)'|(\w+))[\s;]*$/i
 

@@ -3,13 +3,13 @@
  * But it must run with the client's settings, and the client must be able to cancel it.
  */
 import { setImmediate } from 'node:timers/promises'
-import type { Node } from '../../../core/node/node.js'
-import { Reroute } from '../../../core/routing/reroute.js'
-import type { StatementOptions } from '../../sql/options/query-options.js'
-import { type Lease, PooledLease } from '../connections/application/lease.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import { codeOf } from '../driver/driver-errors.js'
-import type { CarriedSettings } from './carried-settings.js'
+import type { Node } from '../../../core/node/node.ts'
+import { Reroute } from '../../../core/routing/reroute.ts'
+import type { StatementOptions } from '../../sql/options/query-options.ts'
+import { type Lease, PooledLease } from '../connections/application/lease.ts'
+import type { PostgresNode } from '../connections/postgres-node.ts'
+import { codeOf } from '../driver/driver-errors.ts'
+import type { CarriedSettings } from './carried-settings.ts'
 
 /** A replica may refuse a value that the primary has accepted, such as a new time zone. */
 const INVALID_VALUE = '22023'

@@ -1,4 +1,4 @@
-import type { SettingsProbe } from '../../sql/send/unchanged-settings.js'
+import type { SettingsProbe } from '../../sql/send/unchanged-settings.ts'
 
 /** `pg_settings` lists neither the role nor custom settings. UTC has several names. */
 const SETTINGS = `SELECT name, pg_catalog.regexp_replace(setting, '^(Etc/)?(UTC|UCT|GMT|Universal|Zulu)$', 'UTC') AS setting

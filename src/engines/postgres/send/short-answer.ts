@@ -15,11 +15,11 @@
  *
  * Callers compare the incarnation with the expected one, as for any answer through a pooler.
  */
-import type { Lease } from '../connections/application/lease.js'
-import type { PooledRow } from '../connections/identify/pooler.js'
-import { type Given, sendPlan } from '../driver/send-plan.js'
-import type { Plan, Reply } from '../driver/steps.js'
-import type { ShortQueries, ShortRow } from '../server/internal-queries.js'
+import type { Lease } from '../connections/application/lease.ts'
+import type { PooledRow } from '../connections/identify/pooler.ts'
+import { type Given, sendPlan } from '../driver/send-plan.ts'
+import type { Plan, Reply } from '../driver/steps.ts'
+import type { ShortQueries, ShortRow } from '../server/internal-queries.ts'
 
 const NO_POSITION = { received: null, applied: null, timeline: null }
 

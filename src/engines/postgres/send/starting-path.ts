@@ -5,9 +5,9 @@
  * path changes nothing, so it travels with the client (`carried-settings.ts`). It is still applied to each statement,
  * because only one connection was sampled: behind a pooler, the next server session may have another path.
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import { ConnectionView } from '../server/connection-view.js'
-import { parseSearchPath } from '../statement/index.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import { ConnectionView } from '../server/connection-view.ts'
+import { parseSearchPath } from '../statement/index.ts'
 
 /** The path of a new connection to the primary, after the application's setup. `undefined`: none has been opened yet. */
 export function startingPath({ primary }: Cluster): string | undefined {

@@ -1,9 +1,9 @@
 /** How PostgreSQL spells the statements that make and end connection state: see `sql/state/state-reader.ts`. */
-import { type Changes, ending, inSequence, LOCK, making, NO_CHANGES, namedMatches } from '../../sql/state/names.js'
-import type { HiddenState, Routine, StateSyntax } from '../../sql/state/state-reader.js'
-import { OWN_TYPES, send } from '../driver/driver.js'
-import type { PostgresTypes } from '../postgres-types.js'
-import type { Classified } from '../statement/classified.js'
+import { type Changes, ending, inSequence, LOCK, making, NO_CHANGES, namedMatches } from '../../sql/state/names.ts'
+import type { HiddenState, Routine, StateSyntax } from '../../sql/state/state-reader.ts'
+import { OWN_TYPES, send } from '../driver/driver.ts'
+import type { PostgresTypes } from '../postgres-types.ts'
+import type { Classified } from '../statement/classified.ts'
 
 const ROUTINES = `SELECT pg_catalog.lower(proname) AS name, pg_catalog.pg_get_functiondef(p.oid) AS body
   FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_language l ON l.oid = prolang

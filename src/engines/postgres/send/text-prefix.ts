@@ -1,8 +1,8 @@
 /** Statements of Tidemark's that go in front of the application's text, in the same simple query. */
 import type pg from 'pg'
-import { type QueryInput, statementText } from '../driver/driver.js'
-import type { Reply } from '../driver/steps.js'
-import { withSettings } from '../driver/with-settings.js'
+import { type QueryInput, statementText } from '../driver/driver.ts'
+import type { Reply } from '../driver/steps.ts'
+import { withSettings } from '../driver/with-settings.ts'
 
 const prefixOf = (commands: readonly string[]): string => `${commands.join('; ')}; `
 

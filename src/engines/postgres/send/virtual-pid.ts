@@ -8,8 +8,8 @@
  * request that names a virtual PID itself, on whichever server the client's statement runs.
  */
 import { randomInt } from 'node:crypto'
-import { type QueryInput, statementText } from '../driver/driver.js'
-import { withSettings } from '../driver/with-settings.js'
+import { type QueryInput, statementText } from '../driver/driver.ts'
+import { withSettings } from '../driver/with-settings.ts'
 
 /** Ends the running statement of a client. `terminate`: and its connection, if it keeps one. */
 export type Cancel = (terminate: boolean) => Promise<void>

@@ -1,5 +1,5 @@
 /** The SQL that lets the proxy's user read the secrets of ordinary roles, one at a time, and nothing else of `pg_authid`. */
-import { literal } from './grants.js'
+import { literal } from './grants.ts'
 
 export const AUTH_QUERY = 'SELECT * FROM tidemark_auth.secret_of($1)'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { CollationView } from './collations.js'
+import { CollationView } from './collations.ts'
 
 const server = (versions: readonly (string | null)[]) =>
   new CollationView(versions.map(version => ({ name: 'default', provider: 'd', version })))

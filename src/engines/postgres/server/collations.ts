@@ -5,7 +5,7 @@
  * Most upgrades change no order, but the server cannot tell which do. So a replica serves no reads if it has another version of
  * a collation that the database uses. A migration can begin to use one, so a replica with another library is asked again.
  */
-import type { NodeView } from '../../../core/node/node-view.js'
+import type { NodeView } from '../../../core/node/node-view.ts'
 
 /** The first PostgreSQL that reports the version of a database's default collation. */
 const HAS_DATABASE_VERSION = 150_000

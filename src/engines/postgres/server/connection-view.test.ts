@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ConnectionView } from './connection-view.js'
+import { ConnectionView } from './connection-view.ts'
 
 const ROW = { database: 'shop', path_setting: 'public', user_name: 'app', has_own_schema: false }
 const inZone = (zone: string) => ({ listed: new Map([['timezone', zone]]), chosen: new Set<string>(), named: new Map() })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { decisionObjects } from './decision-objects.js'
+import { decisionObjects } from './decision-objects.ts'
 
 test('the objects of older releases are understood', () => {
   const oids = [1_953_064_001, 1_953_064_003, 1_953_075_000, 1_954_100_021]

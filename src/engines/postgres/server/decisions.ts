@@ -14,8 +14,8 @@
  *
  * Only notes of roles that may connect to this database count. So strangers on a shared server decide nothing.
  */
-import { RecentMap } from '../../../core/support/recent-map.js'
-import { type DecisionObject, decisionObjects, OBJECTS } from './decision-objects.js'
+import { RecentMap } from '../../../core/support/recent-map.ts'
+import { type DecisionObject, decisionObjects, OBJECTS } from './decision-objects.ts'
 
 export const NOTE = 'tidemark-decision'
 /** A note in the column `stored`, behind `t` if it is that of the connection's user. */

@@ -1,6 +1,6 @@
 /** Remembers how far each primary has flushed its WAL. Position queries tell that by the way, so most waits need no query for it. */
 import { LRUCache } from 'lru-cache'
-import { parseLsn } from './lsn.js'
+import { parseLsn } from './lsn.ts'
 
 /** By incarnation. */
 const flushed = new LRUCache<string, bigint>({ max: 1_000 })

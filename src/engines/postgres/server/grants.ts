@@ -11,7 +11,7 @@
  * Callers get their right as members of a second role. A membership ends with its member, while a right of the member's
  * own would make `DROP ROLE` fail.
  */
-import { CREATE_MARK_TABLE, LACKS_MARK_TABLE, MARK_SCHEMA, MARK_TABLE, PUBLISH_MARK_TABLE } from './mark-schema.js'
+import { CREATE_MARK_TABLE, LACKS_MARK_TABLE, MARK_SCHEMA, MARK_TABLE, PUBLISH_MARK_TABLE } from './mark-schema.ts'
 
 export const OWNER = 'tidemark_server'
 export const CALLER = 'tidemark_caller'

@@ -1,8 +1,8 @@
 /** Tells the operator of replicas that serve nothing because they differ, and of settings that may fail a read on only one server. */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/node/node.js'
-import type { NodeView } from '../../../core/node/node-view.js'
-import { ConnectionView } from './connection-view.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { NodeView } from '../../../core/node/node-view.ts'
+import { ConnectionView } from './connection-view.ts'
 
 /**
  * Warns once for each difference of a replica, now or later. As in `node-view.ts`, only views of one kind are compared.

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { endOfLastRecord, formatLsn, parseLsn } from './lsn.js'
+import { endOfLastRecord, formatLsn, parseLsn } from './lsn.ts'
 
 const anyLsn = fc.bigInt({ min: 0n, max: 0xffff_ffff_ffff_ffffn })
 const geometry = { segmentSize: 16n * 1024n * 1024n, blockSize: 8192n }

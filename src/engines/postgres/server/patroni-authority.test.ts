@@ -3,9 +3,9 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { systemClock } from '../../../core/support/clock.js'
-import { VirtualClock } from '../../../core/support/virtual-clock.js'
-import { patroniAuthority } from './patroni-authority.js'
+import { systemClock } from '../../../core/support/clock.ts'
+import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { patroniAuthority } from './patroni-authority.ts'
 
 const REPLICA = { role: 'replica', hasLock: false, scope: 'shop', prefix: '', isSilent: false, lists: [] as unknown[] }
 const LEADER = { role: 'primary', hasLock: true }

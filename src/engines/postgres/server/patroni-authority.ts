@@ -13,12 +13,12 @@
  * So a learned member counts only while it is in the same cluster as the member that has listed it.
  */
 import { setMaxListeners } from 'node:events'
-import type { Authority, ChosenServer } from '../../../core/cluster/authority.js'
-import type { Clock } from '../../../core/support/clock.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import { type MemberStatus, membersOf, rootOf, statusOf } from './patroni-member.js'
-import { isSameStart, startOf } from './position-query.js'
+import type { Authority, ChosenServer } from '../../../core/cluster/authority.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { settleWithin } from '../../../core/support/settle-within.ts'
+import { type MemberStatus, membersOf, rootOf, statusOf } from './patroni-member.ts'
+import { isSameStart, startOf } from './position-query.ts'
 
 /** How long a silent member may delay the search among the learned members. */
 const HEAD_START_MS = 200

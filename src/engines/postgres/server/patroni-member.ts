@@ -1,5 +1,5 @@
 /** Asks the REST API of one member of a Patroni cluster. */
-import type { ServerStart } from './position-query.js'
+import type { ServerStart } from './position-query.ts'
 
 /** The parts of Patroni's answers that Tidemark reads. */
 interface Body {

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { ServerReplacedError } from './answerer.js'
-import { type CheckRow, identityOf, observationOf } from './position-query.js'
-import { upperBoundOf } from './read-bound.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { ServerReplacedError } from './answerer.ts'
+import { type CheckRow, identityOf, observationOf } from './position-query.ts'
+import { upperBoundOf } from './read-bound.ts'
 
 const row: CheckRow = {
   recovering: true,

@@ -1,8 +1,8 @@
 /** Two-phase commit: remembers which sessions wrote a transaction that another session may commit. */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Session } from '../../../core/session/session.js'
-import { RecentMap } from '../../../core/support/recent-map.js'
-import type { Statement } from '../statement/index.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Session } from '../../../core/session/session.ts'
+import { RecentMap } from '../../../core/support/recent-map.ts'
+import type { Statement } from '../statement/index.ts'
 
 const MAX_PREPARED = 1_000
 const FORGOTTEN = `more than ${MAX_PREPARED} prepared transactions are still open in this process. The authors of older ones see their writes only with the token of the session that commits`

@@ -20,10 +20,10 @@
  * receiver starts. Its replay has ended before the receiver runs, so x includes it.
  */
 
-import { Position } from '../../../core/position/position.js'
-import { lineageOf } from '../../../core/position/timeline.js'
-import { parseLsn } from './lsn.js'
-import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from './position-query.js'
+import { Position } from '../../../core/position/position.ts'
+import { lineageOf } from '../../../core/position/timeline.ts'
+import { parseLsn } from './lsn.ts'
+import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from './position-query.ts'
 
 /**
  * The upper bound of the data that a read has shown, from the position that the server told right after the read.

@@ -7,9 +7,9 @@
  * statement only after the first has succeeded.
  */
 
-import { codeOf } from '../statement/catalog/error-code.js'
-import { FUNCTION_SCHEMA } from './grants.js'
-import { CHECK_QUERY, type IdentifiedServer, type InternalQuery, identifyServer, type RunQuery } from './internal-queries.js'
+import { codeOf } from '../statement/catalog/error-code.ts'
+import { FUNCTION_SCHEMA } from './grants.ts'
+import { CHECK_QUERY, type IdentifiedServer, type InternalQuery, identifyServer, type RunQuery } from './internal-queries.ts'
 
 const DIVISION_BY_ZERO = '22012'
 

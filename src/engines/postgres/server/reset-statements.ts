@@ -6,8 +6,8 @@
  * On direct connections, the reset's queries are prepared. If the application's code drops or replaces one, that connection falls
  * back to plain SQL. A transaction's reset does not travel with its COMMIT, because the client keeps its state until the release.
  */
-import type { OwnSql } from './own-sql.js'
-import { BOOL } from './own-types.js'
+import type { OwnSql } from './own-sql.ts'
+import { BOOL } from './own-types.ts'
 
 export const UNLOCK = 'SELECT pg_catalog.pg_advisory_unlock_all()'
 

@@ -1,7 +1,7 @@
 /** Asks one connection for its settings, and compares them with those of another one. */
-import { codeOf } from '../statement/catalog/error-code.js'
-import { shapesAnswers } from '../statement/catalog/settings.js'
-import { literal } from '../statement/index.js'
+import { codeOf } from '../statement/catalog/error-code.ts'
+import { shapesAnswers } from '../statement/catalog/settings.ts'
+import { literal } from '../statement/index.ts'
 
 /** Runs one statement, and resolves to its row. With a `name`, the same text will come again, so it may be prepared. */
 export type RunRowQuery = <Row>(text: string, name?: string) => Promise<Row | undefined>

@@ -1,6 +1,6 @@
 /** The state of a node, in PostgreSQL's terms. */
-import type { NodeStatus as CoreStatus } from '../../../core/database/node-status.js'
-import { formatLsn } from './lsn.js'
+import type { NodeStatus as CoreStatus } from '../../../core/database/node-status.ts'
+import { formatLsn } from './lsn.ts'
 
 /** The last known state of one server. */
 export interface NodeStatus extends Omit<CoreStatus, 'epoch' | 'applied' | 'behind'> {

@@ -5,7 +5,7 @@
  * is the role `pg_read_server_files`, which may also read every file of the server. So a function filters the log. It
  * runs with the rights of a role that cannot log in, and returns only numbers of transactions and files.
  */
-import { literal } from './grants.js'
+import { literal } from './grants.ts'
 
 /** The name of the role, and of its schema. */
 const OWNER = 'tidemark_log'

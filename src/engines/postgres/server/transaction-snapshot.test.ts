@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { endedBetween, parseSnapshot } from './transaction-snapshot.js'
+import { endedBetween, parseSnapshot } from './transaction-snapshot.ts'
 
 const ended = (before: string, after: string) => endedBetween(parseSnapshot(before), parseSnapshot(after))
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ancestorFromNames, ancestorFromWalDirectory, type WalDirectory } from './wal-directory.js'
+import { ancestorFromNames, ancestorFromWalDirectory, type WalDirectory } from './wal-directory.ts'
 
 const SIZE = 16n * 1024n * 1024n
 const hex = (n: number) => n.toString(16).toUpperCase().padStart(8, '0')

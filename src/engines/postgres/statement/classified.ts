@@ -1,6 +1,6 @@
 /** The facts about a statement that decide where it runs. */
-import type { SqlClassified } from '../../sql/statement/classified.js'
-import type { SearchPath, SessionUse, Statement, StateUse } from './index.js'
+import type { SqlClassified } from '../../sql/statement/classified.ts'
+import type { SearchPath, SessionUse, Statement, StateUse } from './index.ts'
 
 /** Everything that routing needs to know about a statement. While the catalog cannot tell, `SessionUse` says the worst. */
 export interface Classified extends SqlClassified, SessionUse {

@@ -1,9 +1,9 @@
 /** The table of the canary (a regular test of the guarantees, see `canary.ts`), and the SQL for it. */
 import type pg from 'pg'
-import type { CanaryTable } from '../../sql/tables/canary.js'
-import { quotedTable } from '../../sql/tables/table-name.js'
-import { codeOf, UNDEFINED_TABLE } from '../driver/driver-errors.js'
-import { type Publications, publicationsOfNewTable } from './publications.js'
+import type { CanaryTable } from '../../sql/tables/canary.ts'
+import { quotedTable } from '../../sql/tables/table-name.ts'
+import { codeOf, UNDEFINED_TABLE } from '../driver/driver-errors.ts'
+import { type Publications, publicationsOfNewTable } from './publications.ts'
 
 /** A logged table, since replicas do not get the rows of unlogged ones. */
 const createSql = (name: string) =>

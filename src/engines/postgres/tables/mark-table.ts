@@ -1,14 +1,14 @@
 /** The statements on the token store's mark: see `engines/sql/tables/mark-row.ts`. */
 
-import { MARK_MS } from '../../../core/store/store-mark.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { MarkTable } from '../../sql/tables/mark-row.js'
-import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.js'
-import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.js'
-import { CALLER } from '../server/grants.js'
-import { CREATE_MARK_TABLE, LACKS_MARK_TABLE, MARK_SCHEMA, MARK_TABLE, PUBLISH_MARK_TABLE } from '../server/mark-schema.js'
-import { monitorFirst } from './monitor-first.js'
-import { CREATED_BY_ANOTHER } from './postgres-token-store.js'
+import { MARK_MS } from '../../../core/store/store-mark.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { MarkTable } from '../../sql/tables/mark-row.ts'
+import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.ts'
+import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.ts'
+import { CALLER } from '../server/grants.ts'
+import { CREATE_MARK_TABLE, LACKS_MARK_TABLE, MARK_SCHEMA, MARK_TABLE, PUBLISH_MARK_TABLE } from '../server/mark-schema.ts'
+import { monitorFirst } from './monitor-first.ts'
+import { CREATED_BY_ANOTHER } from './postgres-token-store.ts'
 
 const READ_ONLY_TRANSACTION = '25006'
 const DUPLICATE_SCHEMA = '42P06'

@@ -15,10 +15,10 @@
  * - a position query that is retried after the usual one has failed or was late (`core/write/commits.ts`,
  *   `core/execution/primary-access.ts`).
  */
-import type { Clock } from '../../../core/support/clock.js'
-import { describeError } from '../../../core/support/describe-error.js'
-import type { PrimaryQuery } from '../../sql/tables/table-token-store.js'
-import { codeOf, INSUFFICIENT_PRIVILEGE, isLoginRefused, UNDEFINED_TABLE } from '../driver/driver-errors.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import { describeError } from '../../../core/support/describe-error.ts'
+import type { PrimaryQuery } from '../../sql/tables/table-token-store.ts'
+import { codeOf, INSUFFICIENT_PRIVILEGE, isLoginRefused, UNDEFINED_TABLE } from '../driver/driver-errors.ts'
 
 /** Each refused statement is a line in the server's log, so the monitor's user is retried only after this time. */
 const RETRY_REFUSED_MS = 300_000

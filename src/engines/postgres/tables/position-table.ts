@@ -1,6 +1,6 @@
 /** The SQL of `postgresTokenStore`. `$1` and so on are the parameters of a statement. */
-import { quotedTable } from '../../sql/tables/table-name.js'
-import { MISSING } from '../../sql/tables/table-token-store.js'
+import { quotedTable } from '../../sql/tables/table-name.ts'
+import { MISSING } from '../../sql/tables/table-token-store.ts'
 
 export interface PositionTable {
   /** The name of the table, quoted for SQL, with its schema if one was given. */

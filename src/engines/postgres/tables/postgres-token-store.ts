@@ -6,8 +6,8 @@
  * once. A table with older rows would not be safe.
  */
 
-import type { Position } from '../../../core/position/position.js'
-import type { TokenStore } from '../../../core/store/token-store.js'
+import type { Position } from '../../../core/position/position.ts'
+import type { TokenStore } from '../../../core/store/token-store.ts'
 import {
   type PrimaryQuery,
   type TableSetUp,
@@ -15,10 +15,10 @@ import {
   tableStoreOptions,
   tableTokenStore,
   withTable,
-} from '../../sql/tables/table-token-store.js'
-import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.js'
-import { monitorFirst } from './monitor-first.js'
-import { type PositionTable, positionTable } from './position-table.js'
+} from '../../sql/tables/table-token-store.ts'
+import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.ts'
+import { monitorFirst } from './monitor-first.ts'
+import { type PositionTable, positionTable } from './position-table.ts'
 
 export type { PrimaryQuery }
 

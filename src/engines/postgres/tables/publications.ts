@@ -4,8 +4,8 @@
  * Logical replication does not create tables. A subscriber fails on the first change to a table that it lacks, and retries
  * that change forever. Unlogged tables, such as a token store's, are never published.
  */
-import { quotedTable } from '../../sql/tables/table-name.js'
-import { quoted } from '../server/grants.js'
+import { quotedTable } from '../../sql/tables/table-name.ts'
+import { quoted } from '../server/grants.ts'
 
 type RowsQuery = (text: string, values: (string | null)[]) => Promise<readonly Record<string, unknown>[]>
 

@@ -1,5 +1,5 @@
 /** The finding for a server that `tidemark status` cannot log in to. Each engine classifies its driver's errors. */
-import type { Problem } from './admin.js'
+import type { Problem } from './admin.ts'
 
 /**
  * - `credentials`: the password is wrong or missing, or the user does not exist.

@@ -1,6 +1,6 @@
 /** What the entries of commit wait on the primary tell of its replicas. An entry lists replicas, and gives no reasons. */
-import { entryOf, keyOf, type ShownEntry, whoSkips } from '../../../core/commit-wait/entry.js'
-import type { Problem } from './admin.js'
+import { entryOf, keyOf, type ShownEntry, whoSkips } from '../../../core/commit-wait/entry.ts'
+import type { Problem } from './admin.ts'
 
 /** The findings for the primary that shows these entries. `servers`: how many the cluster has. */
 export function entryProblems(shown: readonly ShownEntry[], servers: number): Problem[] {

@@ -1,10 +1,10 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
-import { entryOf, type ShownEntry } from '../../../core/commit-wait/entry.js'
-import { isTooSkewed } from '../../../core/node/clock-skew.js'
-import { LAG_DEFAULTS } from '../../../core/node/lag-limits.js'
-import { duration } from '../../../core/support/duration.js'
-import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.js'
-import { entryProblems, keptOut } from './entry-findings.js'
+import { entryOf, type ShownEntry } from '../../../core/commit-wait/entry.ts'
+import { isTooSkewed } from '../../../core/node/clock-skew.ts'
+import { LAG_DEFAULTS } from '../../../core/node/lag-limits.ts'
+import { duration } from '../../../core/support/duration.ts'
+import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.ts'
+import { entryProblems, keptOut } from './entry-findings.ts'
 
 export interface Finding extends Problem {
   /** The region that the finding is about, if there are several. */

@@ -1,6 +1,6 @@
 import { runInThisContext } from 'node:vm'
 import { expect, test } from 'vitest'
-import { doesNothing } from './does-nothing.js'
+import { doesNothing } from './does-nothing.ts'
 
 /** The test's compiler would rewrite a function's text. */
 const compile = (source: string) => runInThisContext(`(${source})`)

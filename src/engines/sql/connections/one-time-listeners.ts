@@ -7,7 +7,7 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
-import { type SentStatement, sentBy } from './sent-statement.js'
+import { type SentStatement, sentBy } from './sent-statement.ts'
 
 type Listener = (...args: unknown[]) => unknown
 

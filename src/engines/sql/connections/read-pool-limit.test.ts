@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../../../core/support/virtual-clock.js'
-import { ReadPoolLimit } from './read-pool-limit.js'
+import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { ReadPoolLimit } from './read-pool-limit.ts'
 
 test.each([0, 400])('the read pool leaves a quarter of the connections free if a login takes %i ms', async loginMs => {
   const clock = new VirtualClock()

@@ -1,8 +1,8 @@
 /** When a replay may take the place of the listeners. `test/orm/hooks/habits.ts` runs both on real servers. */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../../core/support/clock.js'
-import { asPoolWork, noteRelease, repeatSetUp } from './repeated-set-up.js'
+import { systemClock } from '../../../core/support/clock.ts'
+import { asPoolWork, noteRelease, repeatSetUp } from './repeated-set-up.ts'
 
 class Connection {
   readonly sent: unknown[] = []

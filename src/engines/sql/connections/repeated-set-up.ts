@@ -18,12 +18,12 @@
  * closed instead, and each new one calls the listener. That loop never reaches this file, so it is not logged here.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import { systemClock } from '../../../core/support/clock.js'
-import { inBackground } from '../../../core/support/in-background.js'
-import type { SqlClassified } from '../statement/classified.js'
-import { SetUpRecorder } from './set-up-recorder.js'
-import { withoutStacking } from './without-stacking.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import { systemClock } from '../../../core/support/clock.ts'
+import { inBackground } from '../../../core/support/in-background.ts'
+import type { SqlClassified } from '../statement/classified.ts'
+import { SetUpRecorder } from './set-up-recorder.ts'
+import { withoutStacking } from './without-stacking.ts'
 
 const MAX_RECORDING_AGE_MS = 1_000
 const LOOP =

@@ -5,9 +5,9 @@
  * Borrowing the writer's connections would give a read that moves the writer's privileges, and neither pool could wait for the
  * other without the risk of a deadlock.
  */
-import { isReadPool, READ_POOL, type SeparatePool, type Share } from '../../../core/fairness/pool-shares.js'
-import type { Node } from '../../../core/node/node.js'
-import { sideOfNode } from '../options/side-of-node.js'
+import { isReadPool, READ_POOL, type SeparatePool, type Share } from '../../../core/fairness/pool-shares.ts'
+import type { Node } from '../../../core/node/node.ts'
+import { sideOfNode } from '../options/side-of-node.ts'
 
 /** A pool option of the adapters: the driver's options for the read pool, while no replica supplies them. */
 export const READER_OPTIONS = Symbol("the read pool's options")

@@ -1,7 +1,7 @@
 import { EventEmitter, errorMonitor } from 'node:events'
-import { isObject } from '../../../core/support/describe-value.js'
-import { type SentStatement, sentBy } from './sent-statement.js'
-import { isSqlError, SENDING_METHODS } from './statement-watch.js'
+import { isObject } from '../../../core/support/describe-value.ts'
+import { type SentStatement, sentBy } from './sent-statement.ts'
+import { isSqlError, SENDING_METHODS } from './statement-watch.ts'
 
 type Method = (...args: unknown[]) => unknown
 

@@ -11,11 +11,11 @@
  * statement has not run and a plain pool would have failed the checkout.
  */
 import { EventEmitter } from 'node:events'
-import { isConnectError } from '../../../core/execution/connect-errors.js'
-import { setImmediate } from '../../../core/support/timers.js'
-import { inThisContext } from './callers-context.js'
-import { doesNothing } from './does-nothing.js'
-import { noteSetUpStatement } from './one-time-listeners.js'
+import { isConnectError } from '../../../core/execution/connect-errors.ts'
+import { setImmediate } from '../../../core/support/timers.ts'
+import { inThisContext } from './callers-context.ts'
+import { doesNothing } from './does-nothing.ts'
+import { noteSetUpStatement } from './one-time-listeners.ts'
 
 /** Only mysql2 has the last two. */
 export const SENDING_METHODS = ['query', 'execute', 'changeUser']

@@ -1,9 +1,9 @@
 /** Tries at the start whether a pool can open its own connections to the primary, because a read may first move days later. */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import { acquireFrom } from '../../../core/execution/acquire-from.js'
-import type { EngineNode } from '../../../core/execution/engine.js'
-import type { SeparatePool } from '../../../core/fairness/pool-shares.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import { acquireFrom } from '../../../core/execution/acquire-from.ts'
+import type { EngineNode } from '../../../core/execution/engine.ts'
+import type { SeparatePool } from '../../../core/fairness/pool-shares.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
 
 const WAIT_MS = 5_000
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { newOptionsCalls } from '../../../../test/support/options-calls.js'
-import { appliedOn, COMMITTED, ConfigurationError, primary } from '../../../index.js'
-import { optionsInTransaction } from './in-transaction.js'
+import { newOptionsCalls } from '../../../../test/support/options-calls.ts'
+import { appliedOn, COMMITTED, ConfigurationError, primary } from '../../../index.ts'
+import { optionsInTransaction } from './in-transaction.ts'
 
 const LATEST = { guarantee: 'latest' }
 const OPT_IN = { guarantee: 'read-your-writes' }

@@ -5,14 +5,14 @@
  * If ignoring such an option would break a promise, the statement fails before it is sent. Otherwise it runs, and the log says
  * so, because a helper that opts out of the guarantee should still work when its caller has a transaction.
  */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Outcome } from '../../../core/events/outcome.js'
-import { COMMITTED, type WritePolicy } from '../../../core/routing/write-policy.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { SqlStatement } from '../statement/classified.js'
-import type { OptionsCall } from './options-call.js'
-import type { StatementOptions } from './query-options.js'
-import { override, type RoutingOptions } from './routing-options.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Outcome } from '../../../core/events/outcome.ts'
+import { COMMITTED, type WritePolicy } from '../../../core/routing/write-policy.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { SqlStatement } from '../statement/classified.ts'
+import type { OptionsCall } from './options-call.ts'
+import type { StatementOptions } from './query-options.ts'
+import { override, type RoutingOptions } from './routing-options.ts'
 
 export interface TransactionStatement {
   readonly kind: SqlStatement['kind']

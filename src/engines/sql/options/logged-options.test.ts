@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Session } from '../../../core/session/session.js'
-import { originOf } from './logged-options.js'
+import type { Session } from '../../../core/session/session.ts'
+import { originOf } from './logged-options.ts'
 
 test.each([
   ['GET /', 'GET /'],

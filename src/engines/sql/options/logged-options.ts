@@ -1,8 +1,8 @@
 /** Carries a statement's entry of the log (`core/events/statement-log.ts`) in its options, to the code that sends it. */
-import { type LoggedStatement, statementLog } from '../../../core/events/statement-log.js'
-import { routeOf } from '../../../core/session/route-of.js'
-import type { Session } from '../../../core/session/session.js'
-import type { StatementOptions } from './query-options.js'
+import { type LoggedStatement, statementLog } from '../../../core/events/statement-log.ts'
+import { routeOf } from '../../../core/session/route-of.ts'
+import type { Session } from '../../../core/session/session.ts'
+import type { StatementOptions } from './query-options.ts'
 
 /** The options of an internal query that takes the path of the application's statements. */
 export const UNLOGGED: StatementOptions = Object.freeze({ logEntry: null })

@@ -6,13 +6,13 @@
  * **Why the context is not enough.** A timer or a queue that the function starts inherits the context forever, and may later
  * run unrelated statements. So a call applies only to its own session, and drops its weakening options when the function ends.
  */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { Ladder } from '../../../core/routing/ladder.js'
-import { primary } from '../../../core/routing/primary.js'
-import type { Session } from '../../../core/session/session.js'
-import type { StatementOptions } from './query-options.js'
-import { type Defaults, override, type RoutingOptions, withoutWeakening } from './routing-options.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Ladder } from '../../../core/routing/ladder.ts'
+import { primary } from '../../../core/routing/primary.ts'
+import type { Session } from '../../../core/session/session.ts'
+import type { StatementOptions } from './query-options.ts'
+import { type Defaults, override, type RoutingOptions, withoutWeakening } from './routing-options.ts'
 
 const PRIMARY_ONLY: Ladder = [primary()]
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { newOptionsCalls } from '../../../../test/support/options-calls.js'
-import { notReady, primary, replica, stale } from '../../../index.js'
+import { newOptionsCalls } from '../../../../test/support/options-calls.ts'
+import { notReady, primary, replica, stale } from '../../../index.ts'
 
 function fail(): never {
   throw new Error('failed')

@@ -1,10 +1,10 @@
 /** Runs the functions of one database's `withOptions()`, and finds the call that a statement belongs to. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { Executor } from '../../../core/database/executor.js'
-import { COMMITTED } from '../../../core/routing/write-policy.js'
-import type { Session } from '../../../core/session/session.js'
-import { OptionsCall } from './options-call.js'
-import type { Defaults, RoutingOptions } from './routing-options.js'
+import type { Executor } from '../../../core/database/executor.ts'
+import { COMMITTED } from '../../../core/routing/write-policy.ts'
+import type { Session } from '../../../core/session/session.ts'
+import { OptionsCall } from './options-call.ts'
+import type { Defaults, RoutingOptions } from './routing-options.ts'
 
 type Context = Pick<Executor['context'], 'cluster' | 'ladder' | 'configuredLadder' | 'writePolicy' | 'log'>
 

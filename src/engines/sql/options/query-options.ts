@@ -1,10 +1,10 @@
 /** The options of a single statement. */
-import type { LoggedStatement } from '../../../core/events/statement-log.js'
-import type { Share } from '../../../core/fairness/pool-shares.js'
-import type { Ladder } from '../../../core/routing/ladder.js'
-import type { WritePolicy } from '../../../core/routing/write-policy.js'
-import type { Bookmark } from '../../../core/session/bookmark.js'
-import type { Session } from '../../../core/session/session.js'
+import type { LoggedStatement } from '../../../core/events/statement-log.ts'
+import type { Share } from '../../../core/fairness/pool-shares.ts'
+import type { Ladder } from '../../../core/routing/ladder.ts'
+import type { WritePolicy } from '../../../core/routing/write-policy.ts'
+import type { Bookmark } from '../../../core/session/bookmark.ts'
+import type { Session } from '../../../core/session/session.ts'
 
 /** Options for one statement. */
 export interface QueryOptions {

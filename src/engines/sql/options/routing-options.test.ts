@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { appliedOn, COMMITTED, primary, replica, stale } from '../../../index.js'
-import { override, withoutWeakening } from './routing-options.js'
+import { appliedOn, COMMITTED, primary, replica, stale } from '../../../index.ts'
+import { override, withoutWeakening } from './routing-options.ts'
 
 const LADDERS = { primary: [primary()], fenced: [replica(), primary()], stale: [replica(), stale({ maxLagMs: 1_000 })] }
 const POLICIES = {

@@ -1,7 +1,7 @@
 /** The options that an application gives to a session's queries and transactions, and their checks. */
-import { FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, TIMEOUT, WRITE_POLICY } from '../../../core/support/kinds.js'
-import { checkOptions, type Kinds } from '../../../core/support/options.js'
-import type { QueryOptions as CommonOptions, StatementOptions } from './query-options.js'
+import { FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, TIMEOUT, WRITE_POLICY } from '../../../core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../../../core/support/options.ts'
+import type { QueryOptions as CommonOptions, StatementOptions } from './query-options.ts'
 
 export interface QueryOptions extends CommonOptions {
   /** With `latest`, the read sees every commit that was acknowledged before it began. Default: the session's guarantee. */

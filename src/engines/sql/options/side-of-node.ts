@@ -1,5 +1,5 @@
-import type { Node } from '../../../core/node/node.js'
-import type { PoolSide } from './query-options.js'
+import type { Node } from '../../../core/node/node.ts'
+import type { PoolSide } from './query-options.ts'
 
 /** The pool that emits the events of a node's connections, and counts them. */
 export function sideOfNode({ node }: { readonly node: Node }): PoolSide {

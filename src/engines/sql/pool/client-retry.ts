@@ -8,13 +8,13 @@
  * state, and the application has not asked for its id. A new connection is then indistinguishable from the old one. As for a
  * single statement (`core/execution/failover-retry.ts`), only what has changed nothing is retried.
  */
-import { OutcomeUnknownError } from '../../../core/execution/errors.js'
-import { FailoverRetry } from '../../../core/execution/failover-retry.js'
-import type { PrimaryNeed } from '../../../core/execution/failover-wait.js'
-import { isStream, type SqlStatements } from '../send/statements.js'
-import type { SqlClassified } from '../statement/classified.js'
-import type { SqlTypes } from '../statement/sql-types.js'
-import type { ClientStatement } from './held-connection.js'
+import { OutcomeUnknownError } from '../../../core/execution/errors.ts'
+import { FailoverRetry } from '../../../core/execution/failover-retry.ts'
+import type { PrimaryNeed } from '../../../core/execution/failover-wait.ts'
+import { isStream, type SqlStatements } from '../send/statements.ts'
+import type { SqlClassified } from '../statement/classified.ts'
+import type { SqlTypes } from '../statement/sql-types.ts'
+import type { ClientStatement } from './held-connection.ts'
 
 export class ClientRetry<T extends SqlTypes> {
   readonly #statements: SqlStatements<T>

@@ -1,6 +1,6 @@
 import { runInNewContext } from 'node:vm'
 import { expect, test } from 'vitest'
-import { copyValues } from './copy-values.js'
+import { copyValues } from './copy-values.ts'
 
 test('a copy of built-in data does not change with the original', () => {
   const create = () => ({

@@ -7,21 +7,21 @@
  *   primary has only stood in for a replica. The client's later reads then count as they would with replicas.
  */
 
-import type { PrimaryReason } from '../../../core/events/primary-reason.js'
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { Session } from '../../../core/session/session.js'
-import type { Transaction } from '../../../core/transaction/transaction.js'
-import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../../core/transaction/transaction-steps.js'
-import type { StatementOptions } from '../options/query-options.js'
-import { type DryRunStatement, DryRunTransaction } from '../send/dry-run-refusals.js'
-import { countIfMoved } from '../send/moved-reads.js'
-import { primaryReasonOf } from '../send/primary-reason-of.js'
-import { isStream, type SqlStatements } from '../send/statements.js'
-import { consequencesOf } from '../statement/consequences.js'
-import { NeedsPrimaryError, whyPrimary } from '../statement/needs-primary-error.js'
-import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
-import { mustStayMovable } from './keep-movable.js'
-import { TransactionWrites } from './transaction-writes.js'
+import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Session } from '../../../core/session/session.ts'
+import type { Transaction } from '../../../core/transaction/transaction.ts'
+import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../../core/transaction/transaction-steps.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import { type DryRunStatement, DryRunTransaction } from '../send/dry-run-refusals.ts'
+import { countIfMoved } from '../send/moved-reads.ts'
+import { primaryReasonOf } from '../send/primary-reason-of.ts'
+import { isStream, type SqlStatements } from '../send/statements.ts'
+import { consequencesOf } from '../statement/consequences.ts'
+import { NeedsPrimaryError, whyPrimary } from '../statement/needs-primary-error.ts'
+import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.ts'
+import { mustStayMovable } from './keep-movable.ts'
+import { TransactionWrites } from './transaction-writes.ts'
 
 /** A lease whose `release` keeps the connection, and only notes whether it may be used again. */
 export type Kept<T extends SqlTypes> = T['lease'] & { isSpoiled: boolean }

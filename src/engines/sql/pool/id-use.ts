@@ -6,8 +6,8 @@
  * statement, which leaves state. Later clients of that connection therefore show a virtual id until their first statement, as
  * clients without a connection do. It is new at each checkout, so the hook sends its SET again.
  */
-import type { SqlStatements } from '../send/statements.js'
-import type { Input, SqlTypes } from '../statement/sql-types.js'
+import type { SqlStatements } from '../send/statements.ts'
+import type { Input, SqlTypes } from '../statement/sql-types.ts'
 
 interface Checkout<T extends SqlTypes> {
   readonly statements: SqlStatements<T>

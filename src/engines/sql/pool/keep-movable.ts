@@ -11,11 +11,11 @@
  * 3. From the replica, if a hook or a setting has changed the level. The primary then repeats the first statement, whose answer
  *    the application has not seen yet (`MovableTransaction.hasWrongIsolation`).
  */
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { StatementOptions } from '../options/query-options.js'
-import type { SqlStatements } from '../send/statements.js'
-import { asksForReplica, type SqlClassified } from '../statement/classified.js'
-import type { SqlTypes } from '../statement/sql-types.js'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import type { SqlStatements } from '../send/statements.ts'
+import { asksForReplica, type SqlClassified } from '../statement/classified.ts'
+import type { SqlTypes } from '../statement/sql-types.ts'
 
 interface Begin {
   readonly classified: SqlClassified

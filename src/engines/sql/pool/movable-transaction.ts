@@ -9,16 +9,16 @@
  * **A deferred transaction** (`plain-transaction.ts`) may write at any time. So it leaves before anything pins it, and it can
  * move even after an error.
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { PrimaryReason } from '../../../core/events/primary-reason.js'
-import { NotServedError } from '../../../core/routing/not-served-error.js'
-import { takesSnapshot } from '../../../core/transaction/transaction-steps.js'
-import { asksForReplica } from '../statement/classified.js'
-import type { SqlTypes } from '../statement/sql-types.js'
-import type { ClientStatement, Effect, SqlHeldConnection } from './held-connection.js'
-import { keepsSnapshot } from './keep-movable.js'
-import type { PlainTransaction } from './plain-transaction.js'
-import { StartTime } from './start-time.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
+import { NotServedError } from '../../../core/routing/not-served-error.ts'
+import { takesSnapshot } from '../../../core/transaction/transaction-steps.ts'
+import { asksForReplica } from '../statement/classified.ts'
+import type { SqlTypes } from '../statement/sql-types.ts'
+import type { ClientStatement, Effect, SqlHeldConnection } from './held-connection.ts'
+import { keepsSnapshot } from './keep-movable.ts'
+import type { PlainTransaction } from './plain-transaction.ts'
+import { StartTime } from './start-time.ts'
 
 /** A move sends each carried statement again. A transaction moves before it has more. */
 const MAX_CARRIED = 100

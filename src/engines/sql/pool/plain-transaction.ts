@@ -9,12 +9,12 @@
  * all other transactions.
  */
 
-import type { Outcome } from '../../../core/events/outcome.js'
-import { isTokenless } from '../../../core/token/history.js'
-import type { BeginDeferral } from '../send/begin-deferral.js'
-import type { SqlTypes } from '../statement/sql-types.js'
-import { joinModes, suitsStandby, type TransactionModes } from '../statement/transaction-modes.js'
-import type { ClientStatement } from './held-connection.js'
+import type { Outcome } from '../../../core/events/outcome.ts'
+import { isTokenless } from '../../../core/token/history.ts'
+import type { BeginDeferral } from '../send/begin-deferral.ts'
+import type { SqlTypes } from '../statement/sql-types.ts'
+import { joinModes, suitsStandby, type TransactionModes } from '../statement/transaction-modes.ts'
+import type { ClientStatement } from './held-connection.ts'
 
 /** BEGIN, and a SET TRANSACTION for each mode. */
 const MAX_LEADING = 4

@@ -1,8 +1,8 @@
 /** How an adapter tells the engines about an ORM's read pool. `core/fairness/pool-shares.ts` explains why they must know. */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { FairQueue, HasRoom } from '../../../core/fairness/fair-queue.js'
-import type { Share } from '../../../core/fairness/pool-shares.js'
-import type { PoolSide } from '../options/query-options.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { FairQueue, HasRoom } from '../../../core/fairness/fair-queue.ts'
+import type { Share } from '../../../core/fairness/pool-shares.ts'
+import type { PoolSide } from '../options/query-options.ts'
 
 /** A pool option: the database replaces both a write pool and a read pool. */
 export const REPLACES_READ_POOL = Symbol('replaces a read pool')

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Savepoints, savepointCommandsIn } from './savepoints.js'
+import { Savepoints, savepointCommandsIn } from './savepoints.ts'
 
 test.each([
   ['SAVEPOINT trx2;', 'savepoint trx2'],

@@ -10,7 +10,7 @@
  *   the time are then no reason to move.
  * - The transaction's first read is remembered. The next transaction that begins with it moves before it reads.
  */
-import type { SqlClassified, SqlStatement } from '../statement/classified.js'
+import type { SqlClassified, SqlStatement } from '../statement/classified.ts'
 
 /** The first reads of transactions that have used their start time later. An entry ends with its text's place in the cache. */
 const firstReadsBeforeTime = new WeakSet<SqlStatement>()

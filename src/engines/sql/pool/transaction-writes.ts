@@ -4,14 +4,14 @@
  * One commit gives its position to every session that took part. So a write in a session's transaction is that session's, even
  * if `db.background.run()` has sent it. The list and the statement log show it as such, and a warning gives the remedy.
  */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Session } from '../../../core/session/session.js'
-import type { Step, StepOutcome } from '../../../core/transaction/transaction-steps.js'
-import { originOf } from '../options/logged-options.js'
-import type { StatementOptions } from '../options/query-options.js'
-import type { FrequentWrites } from '../send/frequent-writes.js'
-import type { SqlClassified } from '../statement/classified.js'
-import { Savepoints, savepointCommandsIn } from './savepoints.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Session } from '../../../core/session/session.ts'
+import type { Step, StepOutcome } from '../../../core/transaction/transaction-steps.ts'
+import { originOf } from '../options/logged-options.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import type { FrequentWrites } from '../send/frequent-writes.ts'
+import type { SqlClassified } from '../statement/classified.ts'
+import { Savepoints, savepointCommandsIn } from './savepoints.ts'
 
 /** The number of different statements that are counted for one transaction. */
 const MAX_TEXTS = 100

@@ -9,12 +9,12 @@
  * whose transactions may rely on the primary. One that names commit wait does, since its reads see every user's acknowledged writes.
  */
 
-import { withoutSettingValues } from '../../../core/events/without-setting-values.js'
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { ReadFacts } from '../../../core/session/request-needs.js'
-import { routeOf } from '../../../core/session/route-of.js'
-import type { Session } from '../../../core/session/session.js'
-import type { TransactionModes } from '../statement/transaction-modes.js'
+import { withoutSettingValues } from '../../../core/events/without-setting-values.ts'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { ReadFacts } from '../../../core/session/request-needs.ts'
+import { routeOf } from '../../../core/session/route-of.ts'
+import type { Session } from '../../../core/session/session.ts'
+import type { TransactionModes } from '../statement/transaction-modes.ts'
 
 /** One route may have many paths. So each statement gets only a few lines. */
 const MAX_ROUTES_OF_STATEMENT = 5

@@ -5,17 +5,17 @@
  * dry run the primary runs that transaction, so nothing fails. `DryRunTransaction` follows what would happen on a replica.
  */
 
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Outcome } from '../../../core/events/outcome.js'
-import { withoutSettingValues } from '../../../core/events/without-setting-values.js'
-import type { Scope } from '../../../core/execution/execution-context.js'
-import { routeOf } from '../../../core/session/route-of.js'
-import { isTokenless } from '../../../core/token/history.js'
-import type { Transaction } from '../../../core/transaction/transaction.js'
-import { takesSnapshot } from '../../../core/transaction/transaction-steps.js'
-import type { SqlClassified } from '../statement/classified.js'
-import { whyPrimary } from '../statement/needs-primary-error.js'
-import { joinModes, suitsStandby, type TransactionModes } from '../statement/transaction-modes.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Outcome } from '../../../core/events/outcome.ts'
+import { withoutSettingValues } from '../../../core/events/without-setting-values.ts'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import { routeOf } from '../../../core/session/route-of.ts'
+import { isTokenless } from '../../../core/token/history.ts'
+import type { Transaction } from '../../../core/transaction/transaction.ts'
+import { takesSnapshot } from '../../../core/transaction/transaction-steps.ts'
+import type { SqlClassified } from '../statement/classified.ts'
+import { whyPrimary } from '../statement/needs-primary-error.ts'
+import { joinModes, suitsStandby, type TransactionModes } from '../statement/transaction-modes.ts'
 
 /** With these reasons, a transaction runs on the primary even if replicas are on and have caught up. */
 const ALWAYS_ON_PRIMARY: readonly Outcome['reason'][] = ['may-write', 'requested', 'no-session']

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { withoutValues } from '../../postgres/without-values.js'
-import type { SqlClassified } from '../statement/classified.js'
-import { FrequentWrites } from './frequent-writes.js'
+import { withoutValues } from '../../postgres/without-values.ts'
+import type { SqlClassified } from '../statement/classified.ts'
+import { FrequentWrites } from './frequent-writes.ts'
 
 function listInsert(rows: number, value: string) {
   let charactersRead = 0

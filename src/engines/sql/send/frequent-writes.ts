@@ -2,9 +2,9 @@
  * Counts the statements that give sessions new positions, for `db.frequentWrites()`. It looks at no replica, so the list is the
  * same at any lag. `pool/transaction-writes.ts` keeps a transaction's statements until their commit.
  */
-import { type FrequentWrite, listedText, PrimaryStatements } from '../../../core/events/primary-statements.js'
-import type { Session } from '../../../core/session/session.js'
-import type { SqlClassified, SqlStatement } from '../statement/classified.js'
+import { type FrequentWrite, listedText, PrimaryStatements } from '../../../core/events/primary-statements.ts'
+import type { Session } from '../../../core/session/session.ts'
+import type { SqlClassified, SqlStatement } from '../statement/classified.ts'
 
 /** The rows of a bulk INSERT all look alike without their values, so a text is read only to the first row that ends after this. */
 const ENOUGH_CHARACTERS = 32_000

@@ -1,6 +1,6 @@
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { StatementOptions } from '../options/query-options.js'
-import type { SqlStatement } from '../statement/classified.js'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import type { SqlStatement } from '../statement/classified.ts'
 
 /**
  * Whether a read asks for the role of the server behind `db.pool`, as a script's `SELECT pg_is_in_recovery()` does before it

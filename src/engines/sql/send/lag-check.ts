@@ -5,14 +5,14 @@
  * the primary behind a balanced address, or a replica that Tidemark skips for its settings. Such a statement reads none of the
  * application's rows, so those servers may answer it, and are asked directly.
  */
-import { acquireFrom } from '../../../core/execution/acquire-from.js'
-import type { EngineNode, Lease } from '../../../core/execution/engine.js'
-import type { ExecutionContext } from '../../../core/execution/execution-context.js'
-import type { Node } from '../../../core/node/node.js'
-import { NotServedError } from '../../../core/routing/not-served-error.js'
-import { isReadable } from '../../../core/routing/pick-replica.js'
-import { untilAborted } from '../../../core/support/until-aborted.js'
-import { sideOfNode } from '../options/side-of-node.js'
+import { acquireFrom } from '../../../core/execution/acquire-from.ts'
+import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
+import type { ExecutionContext } from '../../../core/execution/execution-context.ts'
+import type { Node } from '../../../core/node/node.ts'
+import { NotServedError } from '../../../core/routing/not-served-error.ts'
+import { isReadable } from '../../../core/routing/pick-replica.ts'
+import { untilAborted } from '../../../core/support/until-aborted.ts'
+import { sideOfNode } from '../options/side-of-node.ts'
 
 type Context<L extends Lease> = Pick<
   ExecutionContext<L, EngineNode<L>>,

@@ -5,10 +5,10 @@
  * meant for the requests, which it would never reach. Only state that a script makes for itself is accepted, and a SET
  * that changes nothing (`unchanged-settings.ts`).
  */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { CHARACTER_SET, type Changes, isForScript } from '../state/names.js'
-import type { StateFacts } from '../state/state-change.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { CHARACTER_SET, type Changes, isForScript } from '../state/names.ts'
+import type { StateFacts } from '../state/state-change.ts'
 
 const REMEDY = 'Send it and the statements that need it on one checked-out connection, or in one transaction of your ORM'
 const BEGINS = `this statement begins a transaction on a connection that is released right after it, which would roll the transaction back. ${REMEDY}`

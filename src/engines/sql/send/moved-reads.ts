@@ -3,12 +3,12 @@
  * may write as far as Tidemark can tell, so it gets no read's outcome. But it ran on a replica before, and the primary needs
  * capacity for it.
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { PrimaryStatements } from '../../../core/events/primary-statements.js'
-import { noteListedTime } from '../../../core/events/read-time.js'
-import { countPrimaryRead } from '../../../core/read/read-on-primary.js'
-import type { StatementOptions } from '../options/query-options.js'
-import type { SqlClassified, SqlStatement } from '../statement/classified.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { PrimaryStatements } from '../../../core/events/primary-statements.ts'
+import { noteListedTime } from '../../../core/events/read-time.ts'
+import { countPrimaryRead } from '../../../core/read/read-on-primary.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import type { SqlClassified, SqlStatement } from '../statement/classified.ts'
 
 interface Counters {
   readonly executor: { readonly cluster: Cluster }

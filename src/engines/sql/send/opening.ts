@@ -7,11 +7,11 @@
  *
  * Like a plain pool, this one does nothing in the background if it is never used, or if its server never answers.
  */
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { EngineNode } from '../../../core/execution/engine.js'
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { Clock, Timer } from '../../../core/support/clock.js'
-import { keepAliveFor } from '../../../core/support/keep-alive.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { EngineNode } from '../../../core/execution/engine.ts'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Clock, Timer } from '../../../core/support/clock.ts'
+import { keepAliveFor } from '../../../core/support/keep-alive.ts'
 
 /** With one server, the application's first statements have this much time to themselves. A short program is over by then. */
 const FIRST_USE_MS = 250

@@ -1,10 +1,10 @@
 /** Tells why the library sends a read, or a transaction, to the primary without trying a replica. */
 
-import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { PrimaryReason } from '../../../core/events/primary-reason.js'
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { StatementOptions } from '../options/query-options.js'
-import type { SqlClassified } from '../statement/classified.js'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import type { SqlClassified } from '../statement/classified.ts'
 
 interface Sent {
   readonly classified: SqlClassified

@@ -3,10 +3,10 @@
  * But the server's error would not name the other pool.
  */
 
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { StatementOptions } from '../options/query-options.js'
-import type { SqlClassified } from '../statement/classified.js'
-import { beginsLikeWrite } from '../statement/skim.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import type { SqlClassified } from '../statement/classified.ts'
+import { beginsLikeWrite } from '../statement/skim.ts'
 
 const IS_WRITE =
   'db.replica.pool refuses this statement, because it writes or locks, as a replica would. Send it through db.primary.pool'

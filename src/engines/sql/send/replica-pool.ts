@@ -4,10 +4,10 @@
  * A lag check asks about a replica itself. The primary would answer that there is no lag, and reads move there precisely when
  * the replicas lag. So such a statement ignores its session, and stays with the read pool's addresses (`lag-check.ts`).
  */
-import type { Scope } from '../../../core/execution/execution-context.js'
-import { replica } from '../../../core/routing/replica.js'
-import type { StatementOptions } from '../options/query-options.js'
-import type { SqlStatement } from '../statement/classified.js'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import { replica } from '../../../core/routing/replica.ts'
+import type { StatementOptions } from '../options/query-options.ts'
+import type { SqlStatement } from '../statement/classified.ts'
 
 const ON_ANY_REPLICA: StatementOptions = {
   on: 'replica',

@@ -5,9 +5,9 @@
  * application's connections, between two looks at the settings. That checkout belongs to no caller, so its state is always reset.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { listenerCall } from '../connections/repeated-set-up.js'
-import { isSqlError } from '../connections/statement-watch.js'
-import type { StatementOptions } from '../options/query-options.js'
+import { listenerCall } from '../connections/repeated-set-up.ts'
+import { isSqlError } from '../connections/statement-watch.ts'
+import type { StatementOptions } from '../options/query-options.ts'
 
 /** How an engine looks at its settings. */
 export interface SettingsProbe {

@@ -1,11 +1,11 @@
 /**
  * Says whose state a checkout continues and leaves: that of its HTTP request, or else its session, or else all other work.
  */
-import type { Scope } from '../../../core/execution/execution-context.js'
-import type { Share } from '../../../core/fairness/pool-shares.js'
-import type { Session } from '../../../core/session/session.js'
-import { type IncomingRequest, IncomingRequests } from '../../../core/support/incoming-requests.js'
-import { listenerCall } from '../connections/repeated-set-up.js'
+import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Share } from '../../../core/fairness/pool-shares.ts'
+import type { Session } from '../../../core/session/session.ts'
+import { type IncomingRequest, IncomingRequests } from '../../../core/support/incoming-requests.ts'
+import { listenerCall } from '../connections/repeated-set-up.ts'
 
 export interface Caller {
   readonly key: object

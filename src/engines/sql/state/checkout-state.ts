@@ -10,10 +10,10 @@
  * - A trigger or a view may set a tenant, too. Most do not, so continued settings are then made again after the reset.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { SqlTypes } from '../statement/sql-types.js'
-import { asOfNow, type Caller } from './callers.js'
-import type { Left, LeftConnection, Loss, Repeated } from './left-states.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { SqlTypes } from '../statement/sql-types.ts'
+import { asOfNow, type Caller } from './callers.ts'
+import type { Left, LeftConnection, Loss, Repeated } from './left-states.ts'
 import {
   COLLATION,
   endsWithTransaction,
@@ -24,9 +24,9 @@ import {
   LOCK,
   NEXT_TRANSACTION,
   TRANSACTION,
-} from './names.js'
-import { hiddenStateOf, lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.js'
-import type { HiddenState } from './state-reader.js'
+} from './names.ts'
+import { hiddenStateOf, lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.ts'
+import type { HiddenState } from './state-reader.ts'
 
 /** Nothing else would end {@link COLLATION}, and a worker that begins with a migration would never read from a replica. */
 const COLLATION_MS = 10_000

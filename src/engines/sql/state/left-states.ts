@@ -11,11 +11,11 @@
  * **The end.** The state ends with its request, or when the driver's pool would have closed an idle connection. If it is lost
  * earlier, as when others wait for the connection, a record of the loss takes its place, and the caller's next statement is refused.
  */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Clock, Timer } from '../../../core/support/clock.js'
-import { RecentMap } from '../../../core/support/recent-map.js'
-import { type Caller, Callers } from './callers.js'
-import { COLLATION, hasHistory, isForScript, isOfTenant, TRANSACTION } from './names.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Clock, Timer } from '../../../core/support/clock.ts'
+import { RecentMap } from '../../../core/support/recent-map.ts'
+import { type Caller, Callers } from './callers.ts'
+import { COLLATION, hasHistory, isForScript, isOfTenant, TRANSACTION } from './names.ts'
 
 /** A script's next statement comes at once, so this pause lets it continue even while others wait. */
 const GRACE_MS = 10

@@ -1,11 +1,11 @@
 /** Combines a statement's classification with the names of the state that it changes. */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import type { Clock } from '../../../core/support/clock.js'
-import { runsAnywhere, type SqlStatement } from '../statement/classified.js'
-import type { SqlTypes } from '../statement/sql-types.js'
-import type { LeftStates } from './left-states.js'
-import { type Changes, endsWithTransaction, LOCK, making, NO_CHANGES, TRANSACTION } from './names.js'
-import type { CallChanges, HiddenState, StateReader } from './state-reader.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import { runsAnywhere, type SqlStatement } from '../statement/classified.ts'
+import type { SqlTypes } from '../statement/sql-types.ts'
+import type { LeftStates } from './left-states.ts'
+import { type Changes, endsWithTransaction, LOCK, making, NO_CHANGES, TRANSACTION } from './names.ts'
+import type { CallChanges, HiddenState, StateReader } from './state-reader.ts'
 
 export type StateFacts = Pick<SqlStatement, 'transactionAfter' | 'onlyLeavesState'>
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { systemClock } from '../../../core/support/clock.js'
-import { stateSyntax } from '../../mysql/send/state-syntax.js'
-import { STATE_SYNTAX } from '../../postgres/send/state-syntax.js'
-import { StateReader, type StateSyntax } from './state-reader.js'
+import { systemClock } from '../../../core/support/clock.ts'
+import { stateSyntax } from '../../mysql/send/state-syntax.ts'
+import { STATE_SYNTAX } from '../../postgres/send/state-syntax.ts'
+import { StateReader, type StateSyntax } from './state-reader.ts'
 
 const SYNTAXES = { postgres: STATE_SYNTAX, mysql: stateSyntax(() => undefined) }
 

@@ -9,10 +9,10 @@
  * *only* leaving state if it neither runs a query, nor writes, nor reads its variable after it has made that state. The variables of a
  * routine that writes never count, because they usually hold its intermediate results.
  */
-import type { Clock } from '../../../core/support/clock.js'
-import { RecentMap } from '../../../core/support/recent-map.js'
-import type { SqlTypes } from '../statement/sql-types.js'
-import { type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES } from './names.js'
+import type { Clock } from '../../../core/support/clock.ts'
+import { RecentMap } from '../../../core/support/recent-map.ts'
+import type { SqlTypes } from '../statement/sql-types.ts'
+import { type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES } from './names.ts'
 
 export interface Routine {
   /** In lower case. */

@@ -1,6 +1,6 @@
 /** The letters are those of `consequences.ts`. A small `w`: the policy applies only in a transaction. `?`: a precaution. */
 import { expect, test } from 'vitest'
-import { consequencesOf, SINGLE } from './consequences.js'
+import { consequencesOf, SINGLE } from './consequences.ts'
 
 function lettersOf(facts, sent): string {
   const { recordsPosition, isHeld, getsPolicy, countsWrite, mayRetry, isPrecaution } = consequencesOf(facts, sent)

@@ -31,8 +31,8 @@
  *    as a write if the server refuses. A client's connection cannot be made read-only, so it gets this row. In a transaction
  *    it is a plain read, and gets no policy even if it writes.
  */
-import { type Consequences, OF_READ, OF_WRITE } from '../../../core/write/consequences.js'
-import type { SqlClassified, SqlStatement } from './classified.js'
+import { type Consequences, OF_READ, OF_WRITE } from '../../../core/write/consequences.ts'
+import type { SqlClassified, SqlStatement } from './classified.ts'
 
 /** A classification, with the facts that only PostgreSQL's has. */
 interface Facts extends SqlClassified {

@@ -1,6 +1,6 @@
 /** The error for a statement that a replica cannot run. */
-import { TidemarkError } from '../../../core/support/errors.js'
-import type { SqlClassified } from './classified.js'
+import { TidemarkError } from '../../../core/support/errors.ts'
+import type { SqlClassified } from './classified.ts'
 
 /**
  * A statement needs the primary, but its read-only transaction already has a snapshot or a cursor on a replica and cannot

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { skim } from './skim.js'
+import { skim } from './skim.ts'
 
 test.each([
   ['/* page */ -- list\n (SELECT 1); ', 'read'],

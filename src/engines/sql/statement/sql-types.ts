@@ -1,6 +1,6 @@
 /** The types in which SQL engines differ. The classes of this folder take them as one parameter. */
-import type { EngineNode, Lease, NodeSpec } from '../../../core/execution/engine.js'
-import type { SqlClassified } from './classified.js'
+import type { EngineNode, Lease, NodeSpec } from '../../../core/execution/engine.ts'
+import type { SqlClassified } from './classified.ts'
 
 export interface SqlTypes {
   /** A statement as the driver takes it. Every driver takes a text. */

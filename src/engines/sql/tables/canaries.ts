@@ -1,4 +1,4 @@
-import { type Canary, type CanaryHost, type CanaryOptions, RunningCanary } from './canary.js'
+import { type Canary, type CanaryHost, type CanaryOptions, RunningCanary } from './canary.ts'
 
 interface Started {
   readonly options: CanaryOptions

@@ -1,12 +1,12 @@
 /** The row of `core/store/store-mark.ts` in an SQL table, as far as it is the same in all dialects. */
 import { hostname } from 'node:os'
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import { Position } from '../../../core/position/position.js'
-import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../../core/store/store-mark.js'
-import type { Clock } from '../../../core/support/clock.js'
-import { describeError } from '../../../core/support/describe-error.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { PrimaryQuery } from './table-token-store.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import { Position } from '../../../core/position/position.ts'
+import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../../core/store/store-mark.ts'
+import type { Clock } from '../../../core/support/clock.ts'
+import { describeError } from '../../../core/support/describe-error.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { PrimaryQuery } from './table-token-store.ts'
 
 /** Each refused statement is a line in the server's log, so it is retried only after this time. */
 const RETRY_REFUSED_MS = 30_000

@@ -1,5 +1,5 @@
 /** Checks and quotes the names of tables that an application configures. */
-import type { Kind } from '../../../core/support/options.js'
+import type { Kind } from '../../../core/support/options.ts'
 
 /**
  * The greatest length of a name. PostgreSQL shortens longer names, and the short name may belong to another table. It

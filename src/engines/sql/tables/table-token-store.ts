@@ -9,14 +9,14 @@
  * a lock on the table holds up one statement of each kind, not one for each user.
  */
 
-import { Position } from '../../../core/position/position.js'
-import { userKey } from '../../../core/session/user-key.js'
-import { DEFAULT_RETAIN_MS, type TokenStore } from '../../../core/store/token-store.js'
-import { batched } from '../../../core/support/batched.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { number } from '../../../core/support/kinds.js'
-import { checkOptions, withDefaults } from '../../../core/support/options.js'
-import { tableName } from './table-name.js'
+import { Position } from '../../../core/position/position.ts'
+import { userKey } from '../../../core/session/user-key.ts'
+import { DEFAULT_RETAIN_MS, type TokenStore } from '../../../core/store/token-store.ts'
+import { batched } from '../../../core/support/batched.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { number } from '../../../core/support/kinds.ts'
+import { checkOptions, withDefaults } from '../../../core/support/options.ts'
+import { tableName } from './table-name.ts'
 
 /**
  * Runs one statement on the current primary, in a transaction of its own. The isolation level must be READ COMMITTED: in a

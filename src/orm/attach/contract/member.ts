@@ -1,4 +1,4 @@
-import type { OrmSettings } from './orm-engine.js'
+import type { OrmSettings } from './orm-engine.ts'
 
 export type ReadSettings = () => Promise<OrmSettings>
 

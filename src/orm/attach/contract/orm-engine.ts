@@ -1,11 +1,11 @@
 /** The contract between the adapters, which know an ORM, and `postgres.ts` and `mysql.ts`, which know a driver. */
 
-import type { EngineNode, Lease } from '../../../core/execution/engine.js'
-import type { SqlDatabase } from '../../../engines/sql/database.js'
-import type { DatabaseTypes } from '../../../engines/sql/dialect.js'
-import type { Destination, SqlNodeSpec } from '../../../engines/sql/node-specs.js'
-import type { SharedNode } from '../../../engines/sql/two-pools.js'
-import type { AnyEngine, AttachOptions } from './options.js'
+import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
+import type { SqlDatabase } from '../../../engines/sql/database.ts'
+import type { DatabaseTypes } from '../../../engines/sql/dialect.ts'
+import type { Destination, SqlNodeSpec } from '../../../engines/sql/node-specs.ts'
+import type { SharedNode } from '../../../engines/sql/two-pools.ts'
+import type { AnyEngine, AttachOptions } from './options.ts'
 
 /** The options that an ORM gives its driver for one connection. */
 export type DriverOptions = Record<string | symbol, unknown>

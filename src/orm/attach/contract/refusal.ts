@@ -1,4 +1,4 @@
-import { ConfigurationError } from '../../../core/support/errors.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
 
 export function cannotCarryOver(setting: string, advice: string): ConfigurationError {
   return new ConfigurationError(`attach() cannot carry over ${setting}. ${advice}`)

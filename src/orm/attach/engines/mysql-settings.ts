@@ -1,8 +1,8 @@
 /** The settings of a MySQL connection that a reader must share with its writer: see `reader-refusals.ts`. */
-import { OF_RESULTS } from '../../../engines/mysql/config.js'
-import type { Lease } from '../../../engines/mysql/connections/lease.js'
-import { OFFSETS, querySettings } from '../../../engines/mysql/server/session-settings.js'
-import type { ConnectionSettings, DriverOptions } from '../contract/orm-engine.js'
+import { OF_RESULTS } from '../../../engines/mysql/config.ts'
+import type { Lease } from '../../../engines/mysql/connections/lease.ts'
+import { OFFSETS, querySettings } from '../../../engines/mysql/server/session-settings.ts'
+import type { ConnectionSettings, DriverOptions } from '../contract/orm-engine.ts'
 
 const SETTINGS = `SELECT DATABASE() AS db, CURRENT_ROLE() AS role, @@session.time_zone AS zone,
   @@global.time_zone AS default_zone, ${OFFSETS} AS offsets LIMIT 1`

@@ -4,8 +4,8 @@
  * its startup message until the provider has answered.
  */
 import type pg from 'pg'
-import { type Driver, destroy, isDestroyed } from '../../../engines/postgres/driver/driver.js'
-import { type LoginProvider, loginProviders } from '../../../engines/sql/connections/login-providers.js'
+import { type Driver, destroy, isDestroyed } from '../../../engines/postgres/driver/driver.ts'
+import { type LoginProvider, loginProviders } from '../../../engines/sql/connections/login-providers.ts'
 
 type ClientClass = Driver['Client']
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { AttachOptions } from '../contract/options.js'
-import { withPromotableReplicas } from './postgres-promotion.js'
+import type { AttachOptions } from '../contract/options.ts'
+import { withPromotableReplicas } from './postgres-promotion.ts'
 
 const READ_ONLY = '-c default_transaction_read_only=on'
 

@@ -4,8 +4,8 @@
  * A standby refuses writes without that setting, so it is left out from the start. Turning it off on each new connection would
  * not work behind a pooler, would miss Tidemark's own connections, and would override an operator who makes a server read-only.
  */
-import type { AttachOptions } from '../contract/options.js'
-import type { DriverOptions, OrmSettings } from '../contract/orm-engine.js'
+import type { AttachOptions } from '../contract/options.ts'
+import type { DriverOptions, OrmSettings } from '../contract/orm-engine.ts'
 
 const READ_ONLY = /(?:^|\s+)(?:-c\s*|--)default[_-]transaction[_-]read[_-]only=\S*/gi
 

@@ -1,10 +1,10 @@
 /** The settings of a PostgreSQL connection that a reader must share with its writer: see `reader-refusals.ts`. */
-import type { Lease } from '../../../engines/postgres/connections/application/lease.js'
-import { sendAndWait } from '../../../engines/postgres/driver/driver.js'
-import { OWN_TYPES } from '../../../engines/postgres/server/own-types.js'
-import { isSameValue, type RunRowQuery, sampleSettings } from '../../../engines/postgres/server/settings-sample.js'
-import { parseSearchPath } from '../../../engines/postgres/statement/index.js'
-import type { ConnectionSettings, DriverOptions } from '../contract/orm-engine.js'
+import type { Lease } from '../../../engines/postgres/connections/application/lease.ts'
+import { sendAndWait } from '../../../engines/postgres/driver/driver.ts'
+import { OWN_TYPES } from '../../../engines/postgres/server/own-types.ts'
+import { isSameValue, type RunRowQuery, sampleSettings } from '../../../engines/postgres/server/settings-sample.ts'
+import { parseSearchPath } from '../../../engines/postgres/statement/index.ts'
+import type { ConnectionSettings, DriverOptions } from '../contract/orm-engine.ts'
 
 const isDefault = (name: string) =>
   `(SELECT source NOT IN ('client', 'session') FROM pg_catalog.pg_settings WHERE name = '${name}')`

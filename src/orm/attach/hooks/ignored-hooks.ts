@@ -6,9 +6,9 @@
  *
  * The application may add a hook at any time, and ORMs do not announce that, so the adapters also check at each checkout.
  */
-import type { OperatorLog } from '../../../core/events/operator-log.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { cannotCarryOver } from '../contract/refusal.js'
+import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { cannotCarryOver } from '../contract/refusal.ts'
 
 export interface IgnoredHook {
   /** The subject of the log's sentence. */

@@ -1,6 +1,6 @@
 /** Lists the instances of an ORM that one call of `attach()` takes over: its first argument, and the option `readers`. */
-import { ConfigurationError } from '../../../core/support/errors.js'
-import type { AttachOptions } from '../contract/options.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { AttachOptions } from '../contract/options.ts'
 
 export const WRITER = 'the writer'
 

@@ -1,7 +1,7 @@
-import type { Lease } from '../../../core/execution/engine.js'
-import { systemClock } from '../../../core/support/clock.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import type { AttachedNode } from '../contract/orm-engine.js'
+import type { Lease } from '../../../core/execution/engine.ts'
+import { systemClock } from '../../../core/support/clock.ts'
+import { settleWithin } from '../../../core/support/settle-within.ts'
+import type { AttachedNode } from '../contract/orm-engine.ts'
 
 /**
  * Runs an internal query on one of the application's connections to `node`, without routing it or touching a session. Resolves to

@@ -7,11 +7,11 @@
  * where the servers answer: a replica that is down must not keep the application from starting.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { withoutServerSuffix } from '../../../engines/sql/connections/separate-pools.js'
-import type { Member } from '../contract/member.js'
-import type { AttachedNode, DriverOptions, OrmEngine, OrmSettings } from '../contract/orm-engine.js'
-import { onNode } from './on-node.js'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { withoutServerSuffix } from '../../../engines/sql/connections/separate-pools.ts'
+import type { Member } from '../contract/member.ts'
+import type { AttachedNode, DriverOptions, OrmEngine, OrmSettings } from '../contract/orm-engine.ts'
+import { onNode } from './on-node.ts'
 
 const MIN_WAIT_MS = 5_000
 /** The options of `pg` and `mysql2` that hold the application's functions for converting values. */

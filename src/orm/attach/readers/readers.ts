@@ -4,14 +4,14 @@
  * A server's role decides whose hooks set up its ordinary connections. Going by the address alone would give a promoted replica
  * the reader's hooks, which may make it read-only. The read pool's own connections to the primary get the first reader's.
  */
-import type { SeparatePool } from '../../../core/fairness/pool-shares.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { separatePoolOf, serverSuffixOf } from '../../../engines/sql/connections/separate-pools.js'
-import { sideOfNode } from '../../../engines/sql/options/side-of-node.js'
-import type { Member } from '../contract/member.js'
-import type { AttachOptions } from '../contract/options.js'
-import type { AttachedNode, Connection, DriverOptions, OrmEngine, OrmSettings } from '../contract/orm-engine.js'
-import { refusalOfReader } from './reader-refusals.js'
+import type { SeparatePool } from '../../../core/fairness/pool-shares.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { separatePoolOf, serverSuffixOf } from '../../../engines/sql/connections/separate-pools.ts'
+import { sideOfNode } from '../../../engines/sql/options/side-of-node.ts'
+import type { Member } from '../contract/member.ts'
+import type { AttachOptions } from '../contract/options.ts'
+import type { AttachedNode, Connection, DriverOptions, OrmEngine, OrmSettings } from '../contract/orm-engine.ts'
+import { refusalOfReader } from './reader-refusals.ts'
 
 type Hook = (connection: Connection) => unknown
 

@@ -1,6 +1,6 @@
-import { loginProviders } from '../../../engines/sql/connections/login-providers.js'
-import type { DriverOptions } from '../contract/orm-engine.js'
-import { cannotCarryOver } from '../contract/refusal.js'
+import { loginProviders } from '../../../engines/sql/connections/login-providers.ts'
+import type { DriverOptions } from '../contract/orm-engine.ts'
+import { cannotCarryOver } from '../contract/refusal.ts'
 
 /** Tidemark tracks each server by its address, so these can change only when the ORM reconnects. */
 const DESTINATION = ['host', 'port', 'socketPath', 'database']

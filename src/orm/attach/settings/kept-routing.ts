@@ -1,10 +1,10 @@
 /** Checks the options that keep the application's own routing: `keepRouting` and `readers`. */
-import { isObject } from '../../../core/support/describe-value.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { FLAG } from '../../../core/support/kinds.js'
-import { checkOptions } from '../../../core/support/options.js'
-import type { AttachOptions } from '../contract/options.js'
-import type { AttachedNode } from '../contract/orm-engine.js'
+import { isObject } from '../../../core/support/describe-value.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { FLAG } from '../../../core/support/kinds.ts'
+import { checkOptions } from '../../../core/support/options.ts'
+import type { AttachOptions } from '../contract/options.ts'
+import type { AttachedNode } from '../contract/orm-engine.ts'
 
 const CONTRADICTION = "attach(): readers keeps the application's routing, so keepRouting cannot be false. Remove one of the two"
 const OTHER_ROUTING =

@@ -1,10 +1,10 @@
-import { isObject } from '../../../core/support/describe-value.js'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { HAS_READERS, READER_OPTIONS } from '../../../engines/sql/connections/separate-pools.js'
-import { REPLACES_READ_POOL } from '../../../engines/sql/pool/read-pool.js'
-import type { AttachOptions } from '../contract/options.js'
-import type { DriverOptions, OrmSettings } from '../contract/orm-engine.js'
-import { keepsRouting } from './kept-routing.js'
+import { isObject } from '../../../core/support/describe-value.ts'
+import { ConfigurationError } from '../../../core/support/errors.ts'
+import { HAS_READERS, READER_OPTIONS } from '../../../engines/sql/connections/separate-pools.ts'
+import { REPLACES_READ_POOL } from '../../../engines/sql/pool/read-pool.ts'
+import type { AttachOptions } from '../contract/options.ts'
+import type { DriverOptions, OrmSettings } from '../contract/orm-engine.ts'
+import { keepsRouting } from './kept-routing.ts'
 
 /** These options lead to one server. All others, such as the login and TLS, apply to replicas too. */
 const ADDRESS = ['host', 'port', 'socketPath', 'stream']

@@ -1,4 +1,4 @@
-import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
+import { MAX_TIMER_MS } from '../../../core/support/kinds.ts'
 
 /**
  * Converts an ORM's timeout for a timer. Sequelize accepts a string from the environment. Both ORMs accept a huge idle

@@ -1,7 +1,7 @@
 /** Finds a parameter such as `'now'`, with which a read uses the clock although its text does not show that. */
-import { isTimeValue } from '../../../engines/postgres/statement/text/dependencies.js'
-import type { WireStep } from '../../backend/step.js'
-import { FRONT, ProtocolError, readBindValues } from '../../wire/index.js'
+import { isTimeValue } from '../../../engines/postgres/statement/text/dependencies.ts'
+import type { WireStep } from '../../backend/step.ts'
+import { FRONT, ProtocolError, readBindValues } from '../../wire/index.ts'
 
 /** Enough for the longest of these words, and some spaces before it. */
 const FIRST_BYTES = 32

@@ -1,13 +1,13 @@
 /** Answers a statement in the server's place. */
-import type { WireStep } from '../../backend/step.js'
-import { COLUMNS, REASONS, TOKEN, TOTALS, tokensIn } from '../../sql/own-settings.js'
-import type { Shape } from '../../sql/shape.js'
-import * as wire from '../../wire/index.js'
-import { BACK, FRONT, STATUS } from '../../wire/index.js'
-import type { Client } from '../state/client.js'
-import type { Request } from '../state/request-reader.js'
-import { hasTimeLimit } from './obstacle.js'
-import { reasonsOf, totalsOf } from './totals.js'
+import type { WireStep } from '../../backend/step.ts'
+import { COLUMNS, REASONS, TOKEN, TOTALS, tokensIn } from '../../sql/own-settings.ts'
+import type { Shape } from '../../sql/shape.ts'
+import * as wire from '../../wire/index.ts'
+import { BACK, FRONT, STATUS } from '../../wire/index.ts'
+import type { Client } from '../state/client.ts'
+import type { Request } from '../state/request-reader.ts'
+import { hasTimeLimit } from './obstacle.ts'
+import { reasonsOf, totalsOf } from './totals.ts'
 
 /** What a statement gives. */
 export type Result = { readonly tag: string; readonly rows?: readonly (readonly string[])[] } | { readonly error: Buffer }

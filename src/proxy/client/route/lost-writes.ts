@@ -4,13 +4,13 @@
  * The core finds such a write when it routes a read. A read with an obstacle goes to the primary without the core, as many do
  * right after a failover, while the catalog is being checked. The primary lacks the write too, so those reads are checked here.
  */
-import { untilAborted } from '../../../core/support/until-aborted.js'
-import * as wire from '../../wire/index.js'
-import type { Client } from '../state/client.js'
-import type { Request } from '../state/request-reader.js'
-import { readsNoTable } from './obstacle.js'
-import { countsAsRead, startsStatement } from './primary-request.js'
-import { knowsOtherTimeline } from './read-scope.js'
+import { untilAborted } from '../../../core/support/until-aborted.ts'
+import * as wire from '../../wire/index.ts'
+import type { Client } from '../state/client.ts'
+import type { Request } from '../state/request-reader.ts'
+import { readsNoTable } from './obstacle.ts'
+import { countsAsRead, startsStatement } from './primary-request.ts'
+import { knowsOtherTimeline } from './read-scope.ts'
 
 export const POSSIBLY_LOST = wire.errorResponse({
   severity: 'WARNING',

@@ -1,15 +1,15 @@
 /** Decides whether a replica may run a request. Whatever is not understood runs on the primary. */
-import { PRIMARY_REASONS, type PrimaryReason } from '../../../core/events/primary-reason.js'
-import type { Classified } from '../../../engines/postgres/statement/classified.js'
-import type { WireStep } from '../../backend/step.js'
-import type { Shape } from '../../sql/shape.js'
-import { FRONT } from '../../wire/index.js'
-import type { Client } from '../state/client.js'
-import { meansTheSame } from '../state/prepared-statements.js'
-import type { Request } from '../state/request-reader.js'
-import { awaitsSettings, plainCursorQuery } from './plain-cursor.js'
-import { mayPrepareAway, onlyPrepares } from './preparation.js'
-import { readsAsWrite } from './read-scope.js'
+import { PRIMARY_REASONS, type PrimaryReason } from '../../../core/events/primary-reason.ts'
+import type { Classified } from '../../../engines/postgres/statement/classified.ts'
+import type { WireStep } from '../../backend/step.ts'
+import type { Shape } from '../../sql/shape.ts'
+import { FRONT } from '../../wire/index.ts'
+import type { Client } from '../state/client.ts'
+import { meansTheSame } from '../state/prepared-statements.ts'
+import type { Request } from '../state/request-reader.ts'
+import { awaitsSettings, plainCursorQuery } from './plain-cursor.ts'
+import { mayPrepareAway, onlyPrepares } from './preparation.ts'
+import { readsAsWrite } from './read-scope.ts'
 
 /** Why the primary runs a request. */
 export interface Obstacle {

@@ -8,8 +8,8 @@
  * The classification does not hold for a session with a temporary object, which may hide a table behind a view that writes.
  * Such a session's cursors count as writes, as its reads stay on the primary (`SessionState.mayHaveTemporary`).
  */
-import type { Classified } from '../../../engines/postgres/statement/classified.js'
-import type { Client } from '../state/client.js'
+import type { Classified } from '../../../engines/postgres/statement/classified.ts'
+import type { Client } from '../state/client.ts'
 
 const NAME = /(?:"[^"]*")+\s*|[\w$\P{ASCII}]+\s+/u.source
 const OPTIONS = /(?:(?:binary|asensitive|insensitive|no|scroll)\s+)*/.source

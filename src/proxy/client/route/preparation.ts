@@ -1,8 +1,8 @@
 /** Finds the steps of a request that only prepare, describe or close statements, and says who may answer them. */
-import { WireStep } from '../../backend/step.js'
-import { FRONT, STATUS, SYNC } from '../../wire/index.js'
-import type { Client } from '../state/client.js'
-import type { Request } from '../state/request-reader.js'
+import { WireStep } from '../../backend/step.ts'
+import { FRONT, STATUS, SYNC } from '../../wire/index.ts'
+import type { Client } from '../state/client.ts'
+import type { Request } from '../state/request-reader.ts'
 
 const isEnd = ({ type }: WireStep) => type === FRONT.sync || type === FRONT.flush
 const isAboutStatement = ({ type, name }: WireStep) => name !== undefined && type !== FRONT.bind && type !== FRONT.query

@@ -1,10 +1,10 @@
 /** Chooses what a client's next read must see. */
-import type { ReadScope } from '../../../core/execution/execution-context.js'
-import { isPresent } from '../../../core/routing/fence.js'
-import type { Session } from '../../../core/session/session.js'
-import { someTimeline } from '../../../core/token/history.js'
-import { GUARANTEE } from '../../sql/own-settings.js'
-import type { Client } from '../state/client.js'
+import type { ReadScope } from '../../../core/execution/execution-context.ts'
+import { isPresent } from '../../../core/routing/fence.ts'
+import type { Session } from '../../../core/session/session.ts'
+import { someTimeline } from '../../../core/token/history.ts'
+import { GUARANTEE } from '../../sql/own-settings.ts'
+import type { Client } from '../state/client.ts'
 
 /** The client's tokens, or else its `tidemark.guarantee`. A `latest` that the client has set includes every token. */
 export function requestedGuarantee({ context, state, tokens }: Client): ReadScope {

@@ -8,17 +8,17 @@
  * **A row limit in a transaction** leaves a portal that the client may go on with. The replica's portal ends with the
  * request, and a new one would have another snapshot. So the replica is asked for one more row, and serves only if it has none.
  */
-import { Reroute } from '../../../core/routing/reroute.js'
-import { queueMicrotask } from '../../../core/support/timers.js'
-import { isRetryable } from '../../../engines/postgres/driver/driver-errors.js'
-import type { Receiver, ServerConnection } from '../../backend/server-connection.js'
-import { type InternalQuery, ownQuery, WireStep } from '../../backend/step.js'
-import * as wire from '../../wire/index.js'
-import { type ErrorFields, FRONT, STATUS } from '../../wire/index.js'
-import type { Client } from '../state/client.js'
-import type { Request } from '../state/request-reader.js'
-import type { Needs } from '../state/servers.js'
-import { withSync } from './preparation.js'
+import { Reroute } from '../../../core/routing/reroute.ts'
+import { queueMicrotask } from '../../../core/support/timers.ts'
+import { isRetryable } from '../../../engines/postgres/driver/driver-errors.ts'
+import type { Receiver, ServerConnection } from '../../backend/server-connection.ts'
+import { type InternalQuery, ownQuery, WireStep } from '../../backend/step.ts'
+import * as wire from '../../wire/index.ts'
+import { type ErrorFields, FRONT, STATUS } from '../../wire/index.ts'
+import type { Client } from '../state/client.ts'
+import type { Request } from '../state/request-reader.ts'
+import type { Needs } from '../state/servers.ts'
+import { withSync } from './preparation.ts'
 
 const HOLD_BYTES = 64 * 1024
 const ONE_MORE_ROW = wire.message(FRONT.execute, '\0', wire.int32(1))

@@ -5,18 +5,18 @@
  * request, so a statement counts as run there only when a message has answered one of its steps.
  */
 
-import type { PrimaryReason } from '../../../core/events/primary-reason.js'
-import { listedText } from '../../../core/events/primary-statements.js'
-import { LoggedStatement } from '../../../core/events/statement-log.js'
-import type { Node } from '../../../core/node/node.js'
-import type { ServerConnection } from '../../backend/server-connection.js'
-import type { WireStep } from '../../backend/step.js'
-import { TOKEN } from '../../sql/own-settings.js'
-import { UNKNOWN } from '../../sql/shape.js'
-import { BACK, FRONT } from '../../wire/index.js'
-import type { Client } from '../state/client.js'
-import type { Request } from '../state/request-reader.js'
-import { countsAsRead, startsStatement } from './primary-request.js'
+import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
+import { listedText } from '../../../core/events/primary-statements.ts'
+import { LoggedStatement } from '../../../core/events/statement-log.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { WireStep } from '../../backend/step.ts'
+import { TOKEN } from '../../sql/own-settings.ts'
+import { UNKNOWN } from '../../sql/shape.ts'
+import { BACK, FRONT } from '../../wire/index.ts'
+import type { Client } from '../state/client.ts'
+import type { Request } from '../state/request-reader.ts'
+import { countsAsRead, startsStatement } from './primary-request.ts'
 
 /** A statement that has been sent to the primary. */
 interface Sent {

@@ -1,7 +1,7 @@
 /** Names a request's statements without their values, which drivers such as psycopg2 write into the text. */
-import type { Shape } from '../../sql/shape.js'
-import type { Request } from '../state/request-reader.js'
-import { startsStatement } from './primary-request.js'
+import type { Shape } from '../../sql/shape.ts'
+import type { Request } from '../state/request-reader.ts'
+import { startsStatement } from './primary-request.ts'
 
 const LITERAL_OR_COMMENT = /'[^']*'|\$?\b\d+|\/\*[^*]*\*\//g
 const LIST = /\?[?,\s]*/g

@@ -1,7 +1,7 @@
-import { PRIMARY_REASONS } from '../../../core/events/primary-reason.js'
-import { heaviestReads, type PrimaryStatements } from '../../../core/events/primary-statements.js'
-import { reasonsByTime, timeShareOf } from '../../../core/events/read-time.js'
-import type { Counts, Stats } from '../../../core/events/stats.js'
+import { PRIMARY_REASONS } from '../../../core/events/primary-reason.ts'
+import { heaviestReads, type PrimaryStatements } from '../../../core/events/primary-statements.ts'
+import { reasonsByTime, timeShareOf } from '../../../core/events/read-time.ts'
+import type { Counts, Stats } from '../../../core/events/stats.ts'
 
 const percent = (share: number) => (100 * share).toFixed(1)
 const rest = (total: number, parts: Counts) => Object.values(parts).reduce((left, part) => left - part, total)

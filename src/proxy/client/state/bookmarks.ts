@@ -3,15 +3,15 @@
  * With commit wait that holds for the whole connection. With `eventual`, it holds within a transaction, and with
  * tokens also within a request (`core/read/request-order.ts`).
  */
-import type { PrimaryReason } from '../../../core/events/primary-reason.js'
-import type { ReadScope } from '../../../core/execution/execution-context.js'
-import { requestBookmarkOf, requestSourceOf } from '../../../core/read/request-order.js'
-import { Bookmark, type Source, sourceOf } from '../../../core/session/bookmark.js'
-import type { Context } from '../../backend/context.js'
-import { STATUS } from '../../wire/index.js'
-import type { Servers } from './servers.js'
-import type { Tokens } from './tokens.js'
-import type { Transaction } from './transaction.js'
+import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
+import type { ReadScope } from '../../../core/execution/execution-context.ts'
+import { requestBookmarkOf, requestSourceOf } from '../../../core/read/request-order.ts'
+import { Bookmark, type Source, sourceOf } from '../../../core/session/bookmark.ts'
+import type { Context } from '../../backend/context.ts'
+import { STATUS } from '../../wire/index.ts'
+import type { Servers } from './servers.ts'
+import type { Tokens } from './tokens.ts'
+import type { Transaction } from './transaction.ts'
 
 interface Client {
   readonly context: Context

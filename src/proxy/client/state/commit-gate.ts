@@ -6,8 +6,8 @@
  * outside a transaction block is held, and so is the end of the block. Inside the block nothing is, since it has locks.
  * A notification tells of another client's commit.
  */
-import type { WireStep } from '../../backend/step.js'
-import { BACK, HEADER_BYTES, STATUS } from '../../wire/index.js'
+import type { WireStep } from '../../backend/step.ts'
+import { BACK, HEADER_BYTES, STATUS } from '../../wire/index.ts'
 
 export class CommitGate {
   /** What the session has run since it was last idle, if more than plain reads. */

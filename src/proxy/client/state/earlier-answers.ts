@@ -9,7 +9,7 @@
  * session is asked.
  */
 import { createHash } from 'node:crypto'
-import type { Settings } from './settings.js'
+import type { Settings } from './settings.ts'
 
 const MAX_ANSWERS = 8
 

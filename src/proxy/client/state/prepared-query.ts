@@ -7,10 +7,10 @@
  * It is closed before a request that lists prepared statements (`prepared-statements.ts`).
  */
 import { randomBytes } from 'node:crypto'
-import type { ServerConnection } from '../../backend/server-connection.js'
-import { WireStep } from '../../backend/step.js'
-import { UNKNOWN } from '../../sql/shape.js'
-import * as wire from '../../wire/index.js'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import { WireStep } from '../../backend/step.ts'
+import { UNKNOWN } from '../../sql/shape.ts'
+import * as wire from '../../wire/index.ts'
 
 /** Random, so that no client uses it. */
 export const OWN_STATEMENT = `tidemark_${randomBytes(6).toString('hex')}`

@@ -12,14 +12,14 @@
  * statement in SQL. A read that a driver prepares, runs and closes before then never reaches the primary.
  */
 
-import type { ServerConnection } from '../../backend/server-connection.js'
-import { type Prepared, WireStep } from '../../backend/step.js'
-import * as wire from '../../wire/index.js'
-import { FRONT, STATUS } from '../../wire/index.js'
-import { OWN_STATEMENT } from './prepared-query.js'
-import type { Request } from './request-reader.js'
-import { DIALECT, type Values } from './settings.js'
-import { withSettings } from './with-settings.js'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import { type Prepared, WireStep } from '../../backend/step.ts'
+import * as wire from '../../wire/index.ts'
+import { FRONT, STATUS } from '../../wire/index.ts'
+import { OWN_STATEMENT } from './prepared-query.ts'
+import type { Request } from './request-reader.ts'
+import { DIALECT, type Values } from './settings.ts'
+import { withSettings } from './with-settings.ts'
 
 /** `null` is there for `transform_null_equals`. */
 const LITERAL = /'|\P{ASCII}|\bnull\b/iu

@@ -2,9 +2,9 @@
  * Times one client's reads on the primary. The proxy forwards answers without following single statements, so it measures how long
  * the connection is busy, and gives each statement that was in flight an equal part.
  */
-import type { Listed } from '../../../core/events/primary-statements.js'
-import { noteListedTime } from '../../../core/events/read-time.js'
-import type { Clock } from '../../../core/support/clock.js'
+import type { Listed } from '../../../core/events/primary-statements.ts'
+import { noteListedTime } from '../../../core/events/read-time.ts'
+import type { Clock } from '../../../core/support/clock.ts'
 
 /** A client that pipelines may keep its connection busy for good. */
 const MAX_READS = 100

@@ -1,7 +1,7 @@
 /** Keeps a replica's session at the values of the primary's session, for every setting that a read can depend on. */
-import type { ServerConnection } from '../../backend/server-connection.js'
-import { Refusal } from '../../wire/index.js'
-import { assignments, queryDefaults, queryValues, type Settings } from './settings.js'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import { Refusal } from '../../wire/index.ts'
+import { assignments, queryDefaults, queryValues, type Settings } from './settings.ts'
 
 /** How long the same values are not tried again after the replica has refused them. */
 const REFUSED_MS = 5_000

@@ -1,9 +1,9 @@
 /** Cuts what a client sends into requests. A request runs on one server. */
-import { WireStep } from '../../backend/step.js'
-import { type OwnSettings, textInPlaceOf } from '../../sql/own-settings.js'
-import { type Shape, shapeOf } from '../../sql/shape.js'
-import * as wire from '../../wire/index.js'
-import { FRONT, MessageReader, ProtocolError } from '../../wire/index.js'
+import { WireStep } from '../../backend/step.ts'
+import { type OwnSettings, textInPlaceOf } from '../../sql/own-settings.ts'
+import { type Shape, shapeOf } from '../../sql/shape.ts'
+import * as wire from '../../wire/index.ts'
+import { FRONT, MessageReader, ProtocolError } from '../../wire/index.ts'
 
 /** The steps up to a Sync, a Flush or a simple query. A long run of steps, or one with pauses, comes in parts. */
 export type Request = readonly WireStep[]

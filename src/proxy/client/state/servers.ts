@@ -1,16 +1,16 @@
 /** The connections of one client: one to the primary, and one to each replica that has served it. */
 
-import type { Use } from '../../../core/execution/in-flight.js'
-import type { Node } from '../../../core/node/node.js'
-import type { Source } from '../../../core/session/bookmark.js'
-import { untilAborted } from '../../../core/support/until-aborted.js'
-import type { Context } from '../../backend/context.js'
-import { incarnationOf, type SocketLease } from '../../backend/engine.js'
-import type { ServerConnection } from '../../backend/server-connection.js'
-import type { Login } from '../../login/open-server.js'
-import { Refusal } from '../../wire/index.js'
-import { OtherSettingsError, ReplicaSettings } from './replica-settings.js'
-import type { Settings } from './settings.js'
+import type { Use } from '../../../core/execution/in-flight.ts'
+import type { Node } from '../../../core/node/node.ts'
+import type { Source } from '../../../core/session/bookmark.ts'
+import { untilAborted } from '../../../core/support/until-aborted.ts'
+import type { Context } from '../../backend/context.ts'
+import { incarnationOf, type SocketLease } from '../../backend/engine.ts'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { Login } from '../../login/open-server.ts'
+import { Refusal } from '../../wire/index.ts'
+import { OtherSettingsError, ReplicaSettings } from './replica-settings.ts'
+import type { Settings } from './settings.ts'
 
 /** How long a client leaves a replica alone that has refused its login. */
 const REFUSED_MS = 5_000

@@ -11,16 +11,16 @@
  * In a transaction the same internal query gives the local values. So the expression of a `set_config` runs once, on the
  * primary, and the transaction's reads can still use replicas.
  */
-import type { Classified } from '../../../engines/postgres/statement/classified.js'
-import type { SettingChange } from '../../../engines/postgres/statement/index.js'
-import type { DatabaseCatalog } from '../../backend/catalogs.js'
-import type { Context } from '../../backend/context.js'
-import type { ServerConnection } from '../../backend/server-connection.js'
-import { COMMIT_WAIT, declaration, GUARANTEE } from '../../sql/own-settings.js'
-import type { Shape } from '../../sql/shape.js'
-import { Refusal, STATUS } from '../../wire/index.js'
-import { EarlierAnswers } from './earlier-answers.js'
-import { queryPrepared } from './prepared-query.js'
+import type { Classified } from '../../../engines/postgres/statement/classified.ts'
+import type { SettingChange } from '../../../engines/postgres/statement/index.ts'
+import type { DatabaseCatalog } from '../../backend/catalogs.ts'
+import type { Context } from '../../backend/context.ts'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import { COMMIT_WAIT, declaration, GUARANTEE } from '../../sql/own-settings.ts'
+import type { Shape } from '../../sql/shape.ts'
+import { Refusal, STATUS } from '../../wire/index.ts'
+import { EarlierAnswers } from './earlier-answers.ts'
+import { queryPrepared } from './prepared-query.ts'
 import {
   assignments,
   IDENTITY,
@@ -31,7 +31,7 @@ import {
   querySettings,
   REPORTED_DIALECT,
   type Settings,
-} from './settings.js'
+} from './settings.ts'
 
 /** The limit for names of settings, and for statements that wait for the catalog. */
 const MAX_NAMES = 200

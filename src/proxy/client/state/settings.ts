@@ -4,8 +4,8 @@
  * The *values* are asked of the primary's session, and no SET is replayed. So rollbacks, login triggers, settings of
  * roles and reloads need no rule. Values travel as hex, which means the same under every encoding and every setting.
  */
-import { type SearchPath, searchPath } from '../../../engines/postgres/statement/index.js'
-import type { ServerConnection } from '../../backend/server-connection.js'
+import { type SearchPath, searchPath } from '../../../engines/postgres/statement/index.ts'
+import type { ServerConnection } from '../../backend/server-connection.ts'
 
 /** By names in lower case. `null`: the session has no such setting. */
 export type Values = ReadonlyMap<string, string | null>

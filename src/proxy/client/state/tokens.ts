@@ -3,12 +3,12 @@
  * the session are the library's, so the same rules hold for joins, forged tokens, failovers and the needs of a request.
  */
 import { randomUUID } from 'node:crypto'
-import { Session } from '../../../core/session/session.js'
-import type { History } from '../../../core/token/history.js'
-import type { Context } from '../../backend/context.js'
-import type { ServerConnection } from '../../backend/server-connection.js'
-import { TOKEN } from '../../sql/own-settings.js'
-import * as wire from '../../wire/index.js'
+import { Session } from '../../../core/session/session.ts'
+import type { History } from '../../../core/token/history.ts'
+import type { Context } from '../../backend/context.ts'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import { TOKEN } from '../../sql/own-settings.ts'
+import * as wire from '../../wire/index.ts'
 
 const NONE = 'none'
 /** Beside the tokens: the request may write, so its reads see every commit. Unlike a SET of the guarantee, it ends with them. */

@@ -16,12 +16,12 @@
  * read. `now()` is then later than the first read by at most the time that the BEGIN travels, however long the client works.
  */
 
-import { Bookmark } from '../../../core/session/bookmark.js'
-import type { ServerConnection } from '../../backend/server-connection.js'
-import { WireStep } from '../../backend/step.js'
-import * as wire from '../../wire/index.js'
-import { FRONT, HEADER_BYTES, STATUS } from '../../wire/index.js'
-import type { Request } from './request-reader.js'
+import { Bookmark } from '../../../core/session/bookmark.ts'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import { WireStep } from '../../backend/step.ts'
+import * as wire from '../../wire/index.ts'
+import { FRONT, HEADER_BYTES, STATUS } from '../../wire/index.ts'
+import type { Request } from './request-reader.ts'
 
 const FAIL = "select 'a statement of this transaction has failed before it reached the primary'::pg_catalog.int4"
 /** A reload may have changed the default since the reads. After a snapshot, the server refuses another isolation level. */

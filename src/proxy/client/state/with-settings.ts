@@ -1,6 +1,6 @@
 /** Runs one step under other settings, also inside the client's transaction, and without a round trip. */
-import { WireStep } from '../../backend/step.js'
-import * as wire from '../../wire/index.js'
+import { WireStep } from '../../backend/step.ts'
+import * as wire from '../../wire/index.ts'
 
 /** Of the statement, its portal, and the local setting that keeps the client's values. So the client's unnamed ones stay. */
 const NAME = 'tidemark.settings'

@@ -1,8 +1,8 @@
 /** Counts one client's writes for the metrics. A transaction is one write, however many statements it has. */
-import type { Context } from '../../backend/context.js'
-import type { ServerConnection } from '../../backend/server-connection.js'
-import type { WireStep } from '../../backend/step.js'
-import { BACK, HEADER_BYTES, STATUS } from '../../wire/index.js'
+import type { Context } from '../../backend/context.ts'
+import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { WireStep } from '../../backend/step.ts'
+import { BACK, HEADER_BYTES, STATUS } from '../../wire/index.ts'
 
 const ROLLBACK = 'ROLLBACK'
 

@@ -2,18 +2,18 @@
  * Checks every new connection before its first use: which server answers there, and which position has it reached?
  * `connections.ts` says why this is needed.
  */
-import type { ConnectDeadlines } from '../../../../core/cluster/connect-deadlines.js'
-import { lineageOf, type Observation } from '../../../../core/position/timeline.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../../driver/driver.js'
-import type { InternalQuery } from '../../server/internal-queries.js'
-import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../../server/position-query.js'
-import type { StateUse } from '../../statement/index.js'
-import type { Identify } from '../identify/identifier.js'
-import { Pooler } from '../identify/pooler.js'
-import { TrackedParameters } from '../identify/tracked-parameters.js'
-import type { Tag } from './lease.js'
-import { planPooledReset } from './pooled-reset.js'
+import type { ConnectDeadlines } from '../../../../core/cluster/connect-deadlines.ts'
+import { lineageOf, type Observation } from '../../../../core/position/timeline.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../../driver/driver.ts'
+import type { InternalQuery } from '../../server/internal-queries.ts'
+import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../../server/position-query.ts'
+import type { StateUse } from '../../statement/index.ts'
+import type { Identify } from '../identify/identifier.ts'
+import { Pooler } from '../identify/pooler.ts'
+import { TrackedParameters } from '../identify/tracked-parameters.ts'
+import type { Tag } from './lease.ts'
+import { planPooledReset } from './pooled-reset.ts'
 
 export class ConnectionCheck {
   /** The pooler in front of the server, such as PgBouncer. `undefined` until a connection has revealed one. */

@@ -9,10 +9,10 @@
  * The pool counts these connections as in use. So no request may wait in the pool while this list has a connection.
  */
 import type pg from 'pg'
-import type { Clock, Timer } from '../../../../core/support/clock.js'
-import { type Connection, isQueryable } from '../../driver/driver.js'
-import type { PooledLease } from './lease.js'
-import type { ReuseRules } from './reuse-rules.js'
+import type { Clock, Timer } from '../../../../core/support/clock.ts'
+import { type Connection, isQueryable } from '../../driver/driver.ts'
+import type { PooledLease } from './lease.ts'
+import type { ReuseRules } from './reuse-rules.ts'
 
 /** How often the list is swept. A connection that has rested this long by then goes back to the pool. */
 const KEEP_MS = 100

@@ -8,9 +8,9 @@
  * commit. A lock is first taken for that transaction, so the session holds it while `pg_advisory_unlock_all()` runs. PostgreSQL
  * grants a session a lock that it already holds even if others wait for it (manual, "Advisory Locks").
  */
-import { type Connection, OWN_TYPES, sendAndWait } from '../../driver/driver.js'
-import { breaksConnection } from '../../driver/driver-errors.js'
-import { type LastingState, UNLOCK } from '../../server/reset-statements.js'
+import { type Connection, OWN_TYPES, sendAndWait } from '../../driver/driver.ts'
+import { breaksConnection } from '../../driver/driver-errors.ts'
+import { type LastingState, UNLOCK } from '../../server/reset-statements.ts'
 
 interface Made {
   /** A quoted channel, or the arguments of a lock function. */

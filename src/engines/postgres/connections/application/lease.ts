@@ -1,16 +1,16 @@
 /** A lease: the use of one checked connection until it is given back. */
 
-import type { Lease as EngineLease } from '../../../../core/execution/engine.js'
-import type { Role } from '../../../../core/position/timeline.js'
-import { type Connection, setPipelined } from '../../driver/driver.js'
-import type { InternalQueries } from '../../server/internal-queries.js'
-import type { ServerIdentity } from '../../server/position-query.js'
-import { isCleanUpIntact } from '../../server/reset-statements.js'
-import type { SearchPath, StateUse } from '../../statement/index.js'
-import type { SequenceUse } from '../../statement/text/session-use.js'
-import type { Pooler } from '../identify/pooler.js'
-import type { TrackedParameters } from '../identify/tracked-parameters.js'
-import { forgetSequences, noteReset } from './reset-connection.js'
+import type { Lease as EngineLease } from '../../../../core/execution/engine.ts'
+import type { Role } from '../../../../core/position/timeline.ts'
+import { type Connection, setPipelined } from '../../driver/driver.ts'
+import type { InternalQueries } from '../../server/internal-queries.ts'
+import type { ServerIdentity } from '../../server/position-query.ts'
+import { isCleanUpIntact } from '../../server/reset-statements.ts'
+import type { SearchPath, StateUse } from '../../statement/index.ts'
+import type { SequenceUse } from '../../statement/text/session-use.ts'
+import type { Pooler } from '../identify/pooler.ts'
+import type { TrackedParameters } from '../identify/tracked-parameters.ts'
+import { forgetSequences, noteReset } from './reset-connection.ts'
 
 /** A checked connection. `release` gives it back. */
 export interface Lease extends EngineLease {

@@ -5,9 +5,9 @@
  * and the pooler would not apply them again. So a reset restores the settings that the new connection had. It does that in
  * the same request, because the session may be a shared one after all (`pool-mode.ts`).
  */
-import { type Connection, OWN_TYPES, preparedCount, sendAndWait } from '../../driver/driver.js'
-import { breaksConnection } from '../../driver/driver-errors.js'
-import { resetConnection } from './reset-connection.js'
+import { type Connection, OWN_TYPES, preparedCount, sendAndWait } from '../../driver/driver.ts'
+import { breaksConnection } from '../../driver/driver-errors.ts'
+import { resetConnection } from './reset-connection.ts'
 
 interface Setting {
   readonly name: string

@@ -1,10 +1,10 @@
 /** Resets a connection for its next user, except for the driver's prepared statements (`server/reset-statements.ts`). */
-import { type Connection, destroy, forgetPrepared, send, sendAndWait } from '../../driver/driver.js'
-import { PREPARED_RESET_ALONE, planReset } from '../../driver/plan.js'
-import { sendPlan } from '../../driver/send-plan.js'
-import type { Plan, Reply } from '../../driver/steps.js'
-import { isCleanUpIntact, type PreparedRow } from '../../server/reset-statements.js'
-import { lastingStateOf } from './lasting-state.js'
+import { type Connection, destroy, forgetPrepared, send, sendAndWait } from '../../driver/driver.ts'
+import { PREPARED_RESET_ALONE, planReset } from '../../driver/plan.ts'
+import { sendPlan } from '../../driver/send-plan.ts'
+import type { Plan, Reply } from '../../driver/steps.ts'
+import { isCleanUpIntact, type PreparedRow } from '../../server/reset-statements.ts'
+import { lastingStateOf } from './lasting-state.ts'
 
 /** Clears the values that `lastval()` and `currval()` would show from earlier users. If that fails, closes the connection. */
 export function forgetSequences(connection: Connection): void {

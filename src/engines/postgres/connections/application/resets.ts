@@ -4,16 +4,16 @@
  * To the application such a connection is idle: it has released it. A plain pool would give it to the next caller. So
  * that caller waits a moment for the reset, and opens no second connection. A reset is also quicker than connecting.
  */
-import type { Clock } from '../../../../core/support/clock.js'
-import { settleWithin } from '../../../../core/support/settle-within.js'
-import { type Connection, destroy, sendAndWait } from '../../driver/driver.js'
-import type { PoolMode } from '../identify/pool-mode.js'
-import { holdLocksOnce, keepLastingState, queryLastingState, withNotificationsHeld } from './lasting-state.js'
-import type { PooledLease, Tag } from './lease.js'
-import { renewClient } from './lent-client.js'
-import { resetPooled } from './pooled-reset.js'
-import { resetDirect } from './reset-connection.js'
-import type { SetUps } from './set-up.js'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { settleWithin } from '../../../../core/support/settle-within.ts'
+import { type Connection, destroy, sendAndWait } from '../../driver/driver.ts'
+import type { PoolMode } from '../identify/pool-mode.ts'
+import { holdLocksOnce, keepLastingState, queryLastingState, withNotificationsHeld } from './lasting-state.ts'
+import type { PooledLease, Tag } from './lease.ts'
+import { renewClient } from './lent-client.ts'
+import { resetPooled } from './pooled-reset.ts'
+import { resetDirect } from './reset-connection.ts'
+import type { SetUps } from './set-up.ts'
 
 /** A caller waits at most this long for a reset. It may hang on a lock, which is not the caller's concern (rule 11). */
 const WAIT_MS = 50

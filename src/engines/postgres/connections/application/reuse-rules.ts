@@ -1,9 +1,9 @@
 /** Decides whether an idle connection can go to its next user as it is, or must first be reset, checked or replaced. */
 
 import type pg from 'pg'
-import type { Node } from '../../../../core/node/node.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import type { Tag } from './lease.js'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import type { Tag } from './lease.ts'
 
 export class ReuseRules {
   readonly #node: Node

@@ -1,8 +1,8 @@
 /** Combines the driver's options of two servers, for a pool that connects to a server of the other side. */
 import type pg from 'pg'
-import { withoutServerSuffix } from '../../../sql/connections/separate-pools.js'
-import { withUser } from '../../driver/client-config.js'
-import type { Driver } from '../../driver/driver.js'
+import { withoutServerSuffix } from '../../../sql/connections/separate-pools.ts'
+import { withUser } from '../../driver/client-config.ts'
+import type { Driver } from '../../driver/driver.ts'
 
 /** These lead to one server. A pooler may know the database by another name. */
 const OF_SERVER = ['host', 'port', 'ssl', 'sslnegotiation', 'stream', 'database']

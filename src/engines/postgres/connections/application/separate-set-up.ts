@@ -15,12 +15,12 @@
  * So it gets as few as possible: none in session mode, and none for what an ORM sets on every connection.
  */
 import type pg from 'pg'
-import { ConfigurationError } from '../../../../core/support/errors.js'
-import { type Connection, OWN_TYPES, processIdOf, sendAndWait } from '../../driver/driver.js'
-import { HookTrial } from '../../driver/hook-trial.js'
-import { literal } from '../../statement/index.js'
-import type { PoolMode } from '../identify/pool-mode.js'
-import { applyToEachTransaction, type Setting } from './transaction-settings.js'
+import { ConfigurationError } from '../../../../core/support/errors.ts'
+import { type Connection, OWN_TYPES, processIdOf, sendAndWait } from '../../driver/driver.ts'
+import { HookTrial } from '../../driver/hook-trial.ts'
+import { literal } from '../../statement/index.ts'
+import type { PoolMode } from '../identify/pool-mode.ts'
+import { applyToEachTransaction, type Setting } from './transaction-settings.ts'
 
 type Hook = (client: pg.ClientBase) => unknown
 

@@ -7,12 +7,12 @@
  * answer, or for a secret, before it sends more. `repeated-set-up.ts` does that only to keep a listener from looping.
  */
 import type pg from 'pg'
-import { IS_EMPTY } from '../../../sql/connections/empty-set-up.js'
-import { hasRecordings } from '../../../sql/connections/one-time-listeners.js'
-import { repeatSetUp } from '../../../sql/connections/repeated-set-up.js'
-import { awaitListeners } from '../../../sql/connections/statement-watch.js'
-import type { Connection } from '../../driver/driver.js'
-import { rememberListeners } from './lent-client.js'
+import { IS_EMPTY } from '../../../sql/connections/empty-set-up.ts'
+import { hasRecordings } from '../../../sql/connections/one-time-listeners.ts'
+import { repeatSetUp } from '../../../sql/connections/repeated-set-up.ts'
+import { awaitListeners } from '../../../sql/connections/statement-watch.ts'
+import type { Connection } from '../../driver/driver.ts'
+import { rememberListeners } from './lent-client.ts'
 
 /** A pool option: a last step of a new connection's setup, after the statements of its listeners. */
 export const FINISH_SET_UP = Symbol('finish the setup')

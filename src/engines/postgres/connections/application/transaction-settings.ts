@@ -1,7 +1,7 @@
 /** The settings of a connection that cannot keep any, because a pooler shares its sessions: see `separate-set-up.ts`. */
-import { ConfigurationError } from '../../../../core/support/errors.js'
-import type { Connection } from '../../driver/driver.js'
-import { literal, parseSearchPath, type Statement } from '../../statement/index.js'
+import { ConfigurationError } from '../../../../core/support/errors.ts'
+import type { Connection } from '../../driver/driver.ts'
+import { literal, parseSearchPath, type Statement } from '../../statement/index.ts'
 
 export interface Setting {
   readonly name: string

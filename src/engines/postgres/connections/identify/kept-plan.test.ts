@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../../../testing/index.js'
-import { withKeptPlan } from './kept-plan.js'
+import { type Cluster, startCluster } from '../../../../testing/index.ts'
+import { withKeptPlan } from './kept-plan.ts'
 
 let cluster: Cluster
 let client: pg.Client

@@ -1,7 +1,7 @@
 /** Runs a query of Tidemark's own again and again on one connection, and spares the server from planning it each time. */
 import type pg from 'pg'
-import { OWN_TYPES } from '../../driver/driver.js'
-import type { CatalogQuery } from '../../statement/index.js'
+import { OWN_TYPES } from '../../driver/driver.ts'
+import type { CatalogQuery } from '../../statement/index.ts'
 
 const NAME = 'tidemark_fingerprint'
 const IS_PREPARED = `select from pg_catalog.pg_prepared_statements where name operator(pg_catalog.=) '${NAME}'`

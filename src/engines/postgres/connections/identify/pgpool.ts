@@ -12,8 +12,8 @@
  */
 import { randomBytes } from 'node:crypto'
 import type pg from 'pg'
-import { queryAfterParse } from '../../driver/query-after-parse.js'
-import { lastRows } from './kept-plan.js'
+import { queryAfterParse } from '../../driver/query-after-parse.ts'
+import { lastRows } from './kept-plan.ts'
 
 /** For the log and for `tidemark status`. */
 export const BALANCING_PGPOOL = Object.freeze({

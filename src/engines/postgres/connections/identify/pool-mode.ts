@@ -11,9 +11,9 @@
  * Until then, several quiet poolers behind one address look like session mode. `pooled-reset.ts` allows for that.
  */
 import type pg from 'pg'
-import type { Clock } from '../../../../core/support/clock.js'
-import { byDeadline, LateError } from '../../driver/dialer.js'
-import { lastRows } from './kept-plan.js'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { byDeadline, LateError } from '../../driver/dialer.ts'
+import { lastRows } from './kept-plan.ts'
 
 export type PoolMode = 'session' | 'transaction'
 

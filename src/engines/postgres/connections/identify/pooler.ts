@@ -27,11 +27,11 @@
  * PgBouncer before 1.21 gives the remaining answers to another client.
  */
 
-import type { Clock } from '../../../../core/support/clock.js'
-import { RecentMap } from '../../../../core/support/recent-map.js'
-import { type Answerer, isSameIncarnation } from '../../server/answerer.js'
-import type { PositionRow, ServerIdentity } from '../../server/position-query.js'
-import type { PoolMode } from './pool-mode.js'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { RecentMap } from '../../../../core/support/recent-map.ts'
+import { type Answerer, isSameIncarnation } from '../../server/answerer.ts'
+import type { PositionRow, ServerIdentity } from '../../server/position-query.ts'
+import type { PoolMode } from './pool-mode.ts'
 
 const QUICK_MS = 5
 const MAX_TEXTS = 2_000
@@ -102,4 +102,4 @@ export function isTurnedAway(error: unknown): boolean {
 /** A server's answer through a pooler: which server it is, and its position if the internal query asked for that. */
 export type PooledRow = PositionRow & Answerer
 
-export { ServerReplacedError } from '../../server/answerer.js'
+export { ServerReplacedError } from '../../server/answerer.ts'

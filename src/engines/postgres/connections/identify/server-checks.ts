@@ -4,17 +4,17 @@
  * let a restarted replica serve wrong rows until its answer.
  */
 import type pg from 'pg'
-import type { Cluster } from '../../../../core/cluster/cluster.js'
-import type { Node } from '../../../../core/node/node.js'
-import type { Observation } from '../../../../core/position/timeline.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { ConfigurationError } from '../../../../core/support/errors.js'
-import { RecentMap } from '../../../../core/support/recent-map.js'
-import { byDeadline } from '../../driver/dialer.js'
-import { isServerError } from '../../driver/driver-errors.js'
-import { type CollationRow, CollationView, collationsQuery } from '../../server/collations.js'
-import type { RunRowQuery } from '../../server/settings-sample.js'
-import { BALANCING_PGPOOL, isBalancingPgpool } from './pgpool.js'
+import type { Cluster } from '../../../../core/cluster/cluster.ts'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { ConfigurationError } from '../../../../core/support/errors.ts'
+import { RecentMap } from '../../../../core/support/recent-map.ts'
+import { byDeadline } from '../../driver/dialer.ts'
+import { isServerError } from '../../driver/driver-errors.ts'
+import { type CollationRow, CollationView, collationsQuery } from '../../server/collations.ts'
+import type { RunRowQuery } from '../../server/settings-sample.ts'
+import { BALANCING_PGPOOL, isBalancingPgpool } from './pgpool.ts'
 
 /** A balanced address leads to several servers. */
 const MAX_INCARNATIONS = 32

@@ -17,14 +17,14 @@
  * - ALTER ROLE … SET and ALTER DATABASE … SET reach only new connections. Then the old ones are replaced, on the primary
  *   too. Otherwise a client could read as one tenant on a new connection, and write as another on an old one.
  */
-import type { Cluster } from '../../../../core/cluster/cluster.js'
-import type { Node } from '../../../../core/node/node.js'
-import type { ConnectionKind } from '../../../../core/node/node-view.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { inBackground } from '../../../../core/support/in-background.js'
-import { byDeadline } from '../../driver/dialer.js'
-import { ConnectionView } from '../../server/connection-view.js'
-import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../../server/settings-sample.js'
+import type { Cluster } from '../../../../core/cluster/cluster.ts'
+import type { Node } from '../../../../core/node/node.ts'
+import type { ConnectionKind } from '../../../../core/node/node-view.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { inBackground } from '../../../../core/support/in-background.ts'
+import { byDeadline } from '../../driver/dialer.ts'
+import { ConnectionView } from '../../server/connection-view.ts'
+import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../../server/settings-sample.ts'
 
 const CHECK_EVERY_MS = 400
 /** A read waits at most this long for a sample. Its own client may hold the pool's last connection. */

@@ -7,7 +7,7 @@
  * `RESET ALL` cannot undo that: PgBouncer also applies the startup parameters by SET, so it would drop `application_name` and
  * `client_encoding`. Instead, Tidemark follows the same reports, and restores the values of the new connection.
  */
-import { type Connection, OWN_TYPES, onReportedSetting, sendAndWait } from '../../driver/driver.js'
+import { type Connection, OWN_TYPES, onReportedSetting, sendAndWait } from '../../driver/driver.ts'
 
 /** As the server spells them. PgBouncer always tracks the first five, and the others by `track_extra_parameters`. */
 const NAMES = [

@@ -1,17 +1,17 @@
 /** Ends a statement that runs on one of the application's connections to a server. */
 
 import type pg from 'pg'
-import type { Node } from '../../../../core/node/node.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { settleWithin } from '../../../../core/support/settle-within.js'
-import { separatePoolOf } from '../../../sql/connections/separate-pools.js'
-import type { PostgresNodeSpec } from '../../config.js'
-import { abandon, type Driver, destroy, processIdOf } from '../../driver/driver.js'
-import { onOwnConnection } from '../../driver/own-connection.js'
-import { CONFIRM_MS, requestCancel } from '../../driver/request-cancel.js'
-import type { Connections } from '../application/connections.js'
-import type { Lease } from '../application/lease.js'
-import type { MonitorConnection } from './monitor-connection.js'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { settleWithin } from '../../../../core/support/settle-within.ts'
+import { separatePoolOf } from '../../../sql/connections/separate-pools.ts'
+import type { PostgresNodeSpec } from '../../config.ts'
+import { abandon, type Driver, destroy, processIdOf } from '../../driver/driver.ts'
+import { onOwnConnection } from '../../driver/own-connection.ts'
+import { CONFIRM_MS, requestCancel } from '../../driver/request-cancel.ts'
+import type { Connections } from '../application/connections.ts'
+import type { Lease } from '../application/lease.ts'
+import type { MonitorConnection } from './monitor-connection.ts'
 
 const SYNC_WAIT_TIMEOUT_MS = 1_000
 /** How long a connection to a pooler stays open for a slow cancel request. */

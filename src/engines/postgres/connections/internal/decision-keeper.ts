@@ -1,13 +1,13 @@
 /** Stores this process's decisions on one server, and keeps the stored ones tidy while that server is the primary. */
 import type pg from 'pg'
-import type { Cluster, Decision } from '../../../../core/cluster/cluster.js'
-import type { Node } from '../../../../core/node/node.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import type { Driver } from '../../driver/driver.js'
-import { type OwnQueryOptions, onOwnConnection } from '../../driver/own-connection.js'
-import { includes, parseStored } from '../../server/decisions.js'
-import type { PostgresObservation } from '../../server/position-query.js'
-import { storeDecision, tidyDecisions } from './store-decision.js'
+import type { Cluster, Decision } from '../../../../core/cluster/cluster.ts'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import type { Driver } from '../../driver/driver.ts'
+import { type OwnQueryOptions, onOwnConnection } from '../../driver/own-connection.ts'
+import { includes, parseStored } from '../../server/decisions.ts'
+import type { PostgresObservation } from '../../server/position-query.ts'
+import { storeDecision, tidyDecisions } from './store-decision.ts'
 
 /** The errors of a server that refuses: the role lacks a right, all transactions are read-only, or `template0` is gone. */
 const REFUSED = new Set(['42501', '25006', '3D000'])

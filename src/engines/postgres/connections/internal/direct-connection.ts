@@ -23,22 +23,22 @@
  * **Known limit.** If the pooler is pointed at a new primary while the old one still accepts writes, fences come from the old
  * one until the next poll. A process that connects directly has the same limit with two primaries.
  */
-import type { Node } from '../../../../core/node/node.js'
-import type { Observation } from '../../../../core/position/timeline.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { describeError } from '../../../../core/support/describe-error.js'
-import { keepAliveFor } from '../../../../core/support/keep-alive.js'
-import { settleWithin } from '../../../../core/support/settle-within.js'
-import { type Connection, processIdOf, sendAndWait } from '../../driver/driver.js'
-import { breaksConnection } from '../../driver/driver-errors.js'
-import type { OwnConnection } from '../../driver/own-connection.js'
-import { isSameIncarnation } from '../../server/answerer.js'
-import type { IdentifiedServer, InternalQuery } from '../../server/internal-queries.js'
-import { identityOf } from '../../server/position-query.js'
-import type { CatalogQuery } from '../../statement/index.js'
-import type { OwnLease } from '../application/lease.js'
-import type { Identify } from '../identify/identifier.js'
-import { queryKept } from '../identify/kept-plan.js'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { describeError } from '../../../../core/support/describe-error.ts'
+import { keepAliveFor } from '../../../../core/support/keep-alive.ts'
+import { settleWithin } from '../../../../core/support/settle-within.ts'
+import { type Connection, processIdOf, sendAndWait } from '../../driver/driver.ts'
+import { breaksConnection } from '../../driver/driver-errors.ts'
+import type { OwnConnection } from '../../driver/own-connection.ts'
+import { isSameIncarnation } from '../../server/answerer.ts'
+import type { IdentifiedServer, InternalQuery } from '../../server/internal-queries.ts'
+import { identityOf } from '../../server/position-query.ts'
+import type { CatalogQuery } from '../../statement/index.ts'
+import type { OwnLease } from '../application/lease.ts'
+import type { Identify } from '../identify/identifier.ts'
+import { queryKept } from '../identify/kept-plan.ts'
 
 /** Work waits at most this long for a login, because a silent address must not delay requests. */
 const LOGIN_WAIT_MS = 250

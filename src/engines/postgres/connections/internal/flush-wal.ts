@@ -6,12 +6,12 @@
  * the message is logged in a savepoint that is rolled back. The transaction then has an id and has written WAL, which
  * makes its COMMIT flush (`RecordTransactionCommit`). Consumers see an empty transaction at most.
  */
-import { isServerError } from '../../driver/driver-errors.js'
-import { isFlushed, noteFlushed } from '../../server/flushed-lsn.js'
-import { endOfLastRecord, parseLsn } from '../../server/lsn.js'
-import type { OwnLease } from '../application/lease.js'
-import { lastRows } from '../identify/kept-plan.js'
-import { runInternalQuery } from './latest-query.js'
+import { isServerError } from '../../driver/driver-errors.ts'
+import { isFlushed, noteFlushed } from '../../server/flushed-lsn.ts'
+import { endOfLastRecord, parseLsn } from '../../server/lsn.ts'
+import type { OwnLease } from '../application/lease.ts'
+import { lastRows } from '../identify/kept-plan.ts'
+import { runInternalQuery } from './latest-query.ts'
 
 const FLUSHED = 'SELECT pg_catalog.pg_current_wal_flush_lsn() AS flushed'
 /** PostgreSQL 19 raises the effective level by itself while there is a logical slot. */

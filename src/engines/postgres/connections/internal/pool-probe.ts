@@ -2,14 +2,14 @@
  * Asks a server for its position on a connection of the application's pool. The monitor does so while it has no
  * connection of its own: the server may be full, or refuse the monitor's user, while the pool works.
  */
-import type { Observation } from '../../../../core/position/timeline.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { byDeadline } from '../../driver/dialer.js'
-import { destroy, sendAndWait } from '../../driver/driver.js'
-import { learnRenumberedIds } from '../../server/decisions.js'
-import { type CheckRow, observationOf } from '../../server/position-query.js'
-import type { Connections } from '../application/connections.js'
-import type { Lease } from '../application/lease.js'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { byDeadline } from '../../driver/dialer.ts'
+import { destroy, sendAndWait } from '../../driver/driver.ts'
+import { learnRenumberedIds } from '../../server/decisions.ts'
+import { type CheckRow, observationOf } from '../../server/position-query.ts'
+import type { Connections } from '../application/connections.ts'
+import type { Lease } from '../application/lease.ts'
 
 export interface PoolAnswer {
   readonly row: CheckRow

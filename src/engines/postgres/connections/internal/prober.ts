@@ -6,19 +6,19 @@
  * 2. An answer on a connection of the application's pool.
  * 3. A sign of life without a position, while all connections of the pool are busy.
  */
-import type { Cluster } from '../../../../core/cluster/cluster.js'
-import type { Node } from '../../../../core/node/node.js'
-import type { Observation } from '../../../../core/position/timeline.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { ConfigurationError } from '../../../../core/support/errors.js'
-import { LateError } from '../../driver/dialer.js'
-import { codeOf, isRecoveryConflict } from '../../driver/driver-errors.js'
-import { observationOf } from '../../server/position-query.js'
-import type { Connections } from '../application/connections.js'
-import type { Identifier } from '../identify/identifier.js'
-import type { SettingsWatch } from '../identify/settings-watch.js'
-import { type MonitorConnection, MonitorPasswordError } from './monitor-connection.js'
-import { PoolProbe } from './pool-probe.js'
+import type { Cluster } from '../../../../core/cluster/cluster.ts'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { ConfigurationError } from '../../../../core/support/errors.ts'
+import { LateError } from '../../driver/dialer.ts'
+import { codeOf, isRecoveryConflict } from '../../driver/driver-errors.ts'
+import { observationOf } from '../../server/position-query.ts'
+import type { Connections } from '../application/connections.ts'
+import type { Identifier } from '../identify/identifier.ts'
+import type { SettingsWatch } from '../identify/settings-watch.ts'
+import { type MonitorConnection, MonitorPasswordError } from './monitor-connection.ts'
+import { PoolProbe } from './pool-probe.ts'
 
 /** A running server refuses a connection with these: it is full, or does not accept the user. */
 const TURNED_AWAY = new Set(['53300', '28000', '28P01', '42501'])

@@ -4,11 +4,11 @@
  * A standby's own snapshot does not list its running transactions. So the query takes each transaction that had not ended in the
  * primary's snapshot, and looks up whether it has committed here. None at or above the standby's `xmax` has. This needs no privileges.
  */
-import type { LatestAnswer, ShownCommits } from '../../../../core/execution/engine.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { observationOf, type PositionRow } from '../../server/position-query.js'
-import type { OwnLease } from '../application/lease.js'
-import { runInternalQuery } from './latest-query.js'
+import type { LatestAnswer, ShownCommits } from '../../../../core/execution/engine.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { observationOf, type PositionRow } from '../../server/position-query.ts'
+import type { OwnLease } from '../application/lease.ts'
+import { runInternalQuery } from './latest-query.ts'
 
 interface ShownRow extends PositionRow {
   /** Transaction IDs, with commas between them. */

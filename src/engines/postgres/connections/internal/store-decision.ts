@@ -1,8 +1,8 @@
 /** Writes the notes that `decisions.ts` reads, and removes the large objects of older releases. */
 import type pg from 'pg'
-import type { Decision } from '../../../../core/cluster/cluster.js'
-import { OWN_TYPES } from '../../driver/driver.js'
-import { type Decided, decidedBy, includes, joined, NOTE, parseStored, STORED, type Stored } from '../../server/decisions.js'
+import type { Decision } from '../../../../core/cluster/cluster.ts'
+import { OWN_TYPES } from '../../driver/driver.ts'
+import { type Decided, decidedBy, includes, joined, NOTE, parseStored, STORED, type Stored } from '../../server/decisions.ts'
 
 /** After a failover there may be no standby to wait for. `LOCAL`: no setting reaches the next client of a pooler. */
 const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = local; SET LOCAL search_path = pg_catalog, pg_temp`

@@ -14,17 +14,17 @@
  * - A file is looked up after the log was read, and may have been renamed in between. So the name counts only when the
  *   log has been read on, up to the moment of the look-up.
  */
-import type { LogAnswer, LogRequest } from '../../../../core/execution/engine.js'
-import { type LogRecord, LogUnavailable } from '../../../../core/execution/log-part.js'
-import type { Observation } from '../../../../core/position/timeline.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { endOfLastRecord, formatLsn, parseLsn } from '../../server/lsn.js'
-import { observationOf, type PositionRow } from '../../server/position-query.js'
-import { FILES_QUERY, type FileRow, isNameless, TableFiles } from '../../server/table-files.js'
-import { CHANGES, linesOf, MAY_READ_LOG } from '../../server/table-log-grants.js'
-import { dropEnded, endedBetween, idsFrom, parseSnapshot, type Snapshot } from '../../server/transaction-snapshot.js'
-import type { OwnLease } from '../application/lease.js'
-import { runInternalQuery } from './latest-query.js'
+import type { LogAnswer, LogRequest } from '../../../../core/execution/engine.ts'
+import { type LogRecord, LogUnavailable } from '../../../../core/execution/log-part.ts'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { endOfLastRecord, formatLsn, parseLsn } from '../../server/lsn.ts'
+import { observationOf, type PositionRow } from '../../server/position-query.ts'
+import { FILES_QUERY, type FileRow, isNameless, TableFiles } from '../../server/table-files.ts'
+import { CHANGES, linesOf, MAY_READ_LOG } from '../../server/table-log-grants.ts'
+import { dropEnded, endedBetween, idsFrom, parseSnapshot, type Snapshot } from '../../server/transaction-snapshot.ts'
+import type { OwnLease } from '../application/lease.ts'
+import { runInternalQuery } from './latest-query.ts'
 
 /** Whether a table may be stored otherwise than as a heap. Its changes need not be in the log in a form that is known here. */
 const HAS_OTHER_STORAGE = `EXISTS (SELECT FROM pg_catalog.pg_am

@@ -1,8 +1,8 @@
 import pg from 'pg'
 import { expect, test } from 'vitest'
-import { systemClock } from '../../../../core/support/clock.js'
-import { parseLsn } from '../../server/lsn.js'
-import { parseTimelineHistory, readTimelineHistory } from './timeline-history.js'
+import { systemClock } from '../../../../core/support/clock.ts'
+import { parseLsn } from '../../server/lsn.ts'
+import { parseTimelineHistory, readTimelineHistory } from './timeline-history.ts'
 
 const exact = (timeline: number, lsn: string) => ({ timeline, includedUpTo: parseLsn(lsn), exact: true })
 

@@ -9,12 +9,12 @@
  * A wrong "included" would make a reader miss a write. So any odd answer counts as no answer.
  */
 import type pg from 'pg'
-import type { Clock } from '../../../../core/support/clock.js'
-import type { Driver } from '../../driver/driver.js'
-import { onOwnConnection } from '../../driver/own-connection.js'
-import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from '../../server/grants.js'
-import { parseLsn } from '../../server/lsn.js'
-import { type Ancestor, ancestorFromWalDirectory } from '../../server/wal-directory.js'
+import type { Clock } from '../../../../core/support/clock.ts'
+import type { Driver } from '../../driver/driver.ts'
+import { onOwnConnection } from '../../driver/own-connection.ts'
+import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from '../../server/grants.ts'
+import { parseLsn } from '../../server/lsn.ts'
+import { type Ancestor, ancestorFromWalDirectory } from '../../server/wal-directory.ts'
 
 /** How a timeline's history was read. All but `wal-directory` give the complete history, with exact switch points. */
 export type HistorySource = 'replication-protocol' | 'history-file' | 'wal-directory'

@@ -1,9 +1,9 @@
 /** The SQL query that looks names up in PostgreSQL's catalog. The result tells which statements may run on a replica. */
 
-import { type SearchPath, searchPath } from '../text/search-path.js'
-import { catalogSettings, EVERY, literal, type NameList, nameTables } from './name-list.js'
-import { FOREIGN, REMOTE, SEQUENCE, UNLOGGED } from './obstacles.js'
-import { familyFacts, type ScopeKind, scopeFacts } from './scope-query.js'
+import { type SearchPath, searchPath } from '../text/search-path.ts'
+import { catalogSettings, EVERY, literal, type NameList, nameTables } from './name-list.ts'
+import { FOREIGN, REMOTE, SEQUENCE, UNLOGGED } from './obstacles.ts'
+import { familyFacts, type ScopeKind, scopeFacts } from './scope-query.ts'
 
 /** Runs a text of several statements on a server, and resolves to the rows of the last one. */
 export type RunCatalogQuery = <Row>(text: string) => Promise<readonly Row[]>

@@ -1,14 +1,14 @@
 /** What Tidemark knows of PostgreSQL's catalog. Finds the functions, operators, tables and types that a statement names. */
-import { analyse } from '../text/analyse.js'
-import { KNOWN_READS } from '../text/builtins.js'
-import { Schemas, type SearchPath } from '../text/search-path.js'
-import type { Name, Statement } from '../text/statement.js'
-import type { CatalogRow } from './catalog-query.js'
-import { Effects } from './effects.js'
-import { NameList } from './name-list.js'
-import { isAboutOneServer, ownObstacle, REMOTE } from './obstacles.js'
-import { ScopeFacts } from './scope-facts.js'
-import type { ScopeKind } from './scope-query.js'
+import { analyse } from '../text/analyse.ts'
+import { KNOWN_READS } from '../text/builtins.ts'
+import { Schemas, type SearchPath } from '../text/search-path.ts'
+import type { Name, Statement } from '../text/statement.ts'
+import type { CatalogRow } from './catalog-query.ts'
+import { Effects } from './effects.ts'
+import { NameList } from './name-list.ts'
+import { isAboutOneServer, ownObstacle, REMOTE } from './obstacles.ts'
+import { ScopeFacts } from './scope-facts.ts'
+import type { ScopeKind } from './scope-query.ts'
 
 /**
  * The facts about an object in the catalog: a function, an operator, a relation or a type. Overloads of a function

@@ -8,14 +8,14 @@
  * So Tidemark looks for certain words in the source, and in the code of every object that the source names, and so on.
  * A name stands for all objects that have it. A word that is found by accident only sends a read to the primary.
  */
-import { STATEFUL } from '../text/builtins.js'
-import { tokens } from '../text/parser.js'
-import { ANY_USE } from '../text/session-use.js'
-import type { CatalogRow } from './catalog-query.js'
-import { EVERY, NameList } from './name-list.js'
-import { isAboutOneServer, ownObstacle, REMOTE } from './obstacles.js'
-import { type SourceUse, sourceUse } from './source-use.js'
-import { nameOf } from './token-names.js'
+import { STATEFUL } from '../text/builtins.ts'
+import { tokens } from '../text/parser.ts'
+import { ANY_USE } from '../text/session-use.ts'
+import type { CatalogRow } from './catalog-query.ts'
+import { EVERY, NameList } from './name-list.ts'
+import { isAboutOneServer, ownObstacle, REMOTE } from './obstacles.ts'
+import { type SourceUse, sourceUse } from './source-use.ts'
+import { nameOf } from './token-names.ts'
 
 const ACTS = 'is volatile, whatever its label says'
 export const UNREAD = 'runs code that is too long to scan, or cannot be scanned'

@@ -1,9 +1,9 @@
 /** Checks whether a function, table or other object in a statement is a reason to run it on the primary. */
-import { CONVERTING } from '../text/builtins.js'
-import { isTemporarySchema } from '../text/names.js'
-import type { Name, Statement } from '../text/statement.js'
-import type { Catalog, CatalogEntry } from './catalog.js'
-import { valueTypes } from './value-types.js'
+import { CONVERTING } from '../text/builtins.ts'
+import { isTemporarySchema } from '../text/names.ts'
+import type { Name, Statement } from '../text/statement.ts'
+import type { Catalog, CatalogEntry } from './catalog.ts'
+import { valueTypes } from './value-types.ts'
 
 /** Returns the obstacle that an inspection sees in an object: a reason to run on the primary. `undefined`: none. */
 export type Objection = (entry: CatalogEntry, kind: string, name: string) => string | undefined

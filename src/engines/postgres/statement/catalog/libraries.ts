@@ -5,10 +5,10 @@
  * role that may execute a function may validate it, and that loads its library.
  */
 
-import type { RunCatalogQuery } from './catalog-query.js'
-import { codeOf } from './error-code.js'
-import { CATALOG_SETTINGS, literal } from './name-list.js'
-import { shapesAnswers } from './settings.js'
+import type { RunCatalogQuery } from './catalog-query.ts'
+import { codeOf } from './error-code.ts'
+import { CATALOG_SETTINGS, literal } from './name-list.ts'
+import { shapesAnswers } from './settings.ts'
 
 /** Libraries that come with PostgreSQL, have no setting that a query depends on, and leave nothing in a session. */
 const PLAIN =

@@ -1,5 +1,5 @@
 /** The names that Tidemark looks up in PostgreSQL's catalog. */
-import type { Statement } from '../text/statement.js'
+import type { Statement } from '../text/statement.ts'
 
 /** Stands for the facts that concern every statement, such as implicit casts. No object can have this name. */
 export const EVERY = ''

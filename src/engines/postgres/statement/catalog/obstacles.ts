@@ -2,8 +2,8 @@
  * Reasons why an object may not be used on a standby. Each completes a sentence that begins with the object's name.
  * Only reasons that other code must recognise are listed here.
  */
-import { HARMLESS, isPrimaryOnly } from '../text/builtins.js'
-import { isLocalFunction } from '../text/dependencies.js'
+import { HARMLESS, isPrimaryOnly } from '../text/builtins.ts'
+import { isLocalFunction } from '../text/dependencies.ts'
 
 export const UNLOGGED = 'is unlogged'
 export const FOREIGN = 'is a foreign table'

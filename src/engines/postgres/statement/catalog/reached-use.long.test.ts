@@ -1,11 +1,11 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { catalogFor } from '../../../../../proof/fuzz/sql/read-catalog.js'
-import { type Cluster, startCluster } from '../../../../testing/index.js'
-import { ClassifiedStatement } from '../statement-cache.js'
-import { analyse } from '../text/analyse.js'
-import { loadParser } from '../text/parser.js'
-import { leavesMoreThan } from './reached-use.js'
+import { catalogFor } from '../../../../../proof/fuzz/sql/read-catalog.ts'
+import { type Cluster, startCluster } from '../../../../testing/index.ts'
+import { ClassifiedStatement } from '../statement-cache.ts'
+import { analyse } from '../text/analyse.ts'
+import { loadParser } from '../text/parser.ts'
+import { leavesMoreThan } from './reached-use.ts'
 
 // Which settings a statement reads and what it leaves, by its text and a real catalog.
 

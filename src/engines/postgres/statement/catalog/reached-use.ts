@@ -18,16 +18,16 @@ import {
   type SessionUse,
   showingLocal,
   USES_START_TIME,
-} from '../text/session-use.js'
-import type { Name, Statement } from '../text/statement.js'
-import type { Catalog } from './catalog.js'
-import type { CatalogRow } from './catalog-query.js'
-import { RUNS_UNSEEN_SQL } from './effects.js'
-import { Inspection } from './inspection.js'
-import { isPlainLibrary } from './libraries.js'
-import { EVERY } from './name-list.js'
-import { hasLocalRows } from './obstacles.js'
-import { changedBy } from './table-scopes.js'
+} from '../text/session-use.ts'
+import type { Name, Statement } from '../text/statement.ts'
+import type { Catalog } from './catalog.ts'
+import type { CatalogRow } from './catalog-query.ts'
+import { RUNS_UNSEEN_SQL } from './effects.ts'
+import { Inspection } from './inspection.ts'
+import { isPlainLibrary } from './libraries.ts'
+import { EVERY } from './name-list.ts'
+import { hasLocalRows } from './obstacles.ts'
+import { changedBy } from './table-scopes.ts'
 
 /** `mayLock`: whether the statement may lock rows. PostgreSQL then also applies the policies for UPDATE. */
 export function reachedUse(statement: Statement, catalog: Catalog, mayLock: boolean): SessionUse {

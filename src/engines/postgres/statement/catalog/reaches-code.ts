@@ -6,10 +6,10 @@
  * `reset-connection.ts` for everything else.
  */
 
-import type { Name, Statement } from '../text/statement.js'
-import type { Catalog } from './catalog.js'
-import { Inspection, type Objection } from './inspection.js'
-import { changedBy } from './table-scopes.js'
+import type { Name, Statement } from '../text/statement.ts'
+import type { Catalog } from './catalog.ts'
+import { Inspection, type Objection } from './inspection.ts'
+import { changedBy } from './table-scopes.ts'
 
 const isCode: Objection = entry => (entry.isCode ? 'is code of the application' : undefined)
 

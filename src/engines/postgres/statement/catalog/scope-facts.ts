@@ -1,7 +1,7 @@
 /** The facts from PostgreSQL's catalog that decide which tables a statement reads or changes. */
-import { SCOPE_HARMLESS } from '../text/builtins.js'
-import type { Name } from '../text/statement.js'
-import type { CatalogRow } from './catalog-query.js'
+import { SCOPE_HARMLESS } from '../text/builtins.ts'
+import type { Name } from '../text/statement.ts'
+import type { CatalogRow } from './catalog-query.ts'
 
 /** The side effects of a write to a table. Tables of the same name in different schemas count as one. */
 export interface TargetFacts {

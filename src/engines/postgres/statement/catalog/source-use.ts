@@ -2,7 +2,7 @@
  * Finds out from the tokens of an SQL or PL/pgSQL function what it does with its session, and which objects it names.
  * A word that is found by accident makes the answer worse, never better.
  */
-import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from '../text/dependencies.js'
+import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from '../text/dependencies.ts'
 import {
   ANY_USE,
   changing,
@@ -13,9 +13,9 @@ import {
   reading,
   type SessionUse,
   settingName,
-} from '../text/session-use.js'
-import { leavesCursor } from './leaves-cursor.js'
-import { isOperator, nameOf } from './token-names.js'
+} from '../text/session-use.ts'
+import { leavesCursor } from './leaves-cursor.ts'
+import { isOperator, nameOf } from './token-names.ts'
 
 export interface SourceUse {
   readonly use: SessionUse

@@ -1,12 +1,12 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { ALLOWED, REFUSED } from '../../../../../proof/fuzz/sql/corpus.js'
-import { catalogFor, readCatalog } from '../../../../../proof/fuzz/sql/read-catalog.js'
-import { SCHEMA } from '../../../../../proof/fuzz/sql/schema.js'
-import { type Cluster, startCluster } from '../../../../testing/index.js'
-import { StatementCache } from '../statement-cache.js'
-import { loadParser } from '../text/parser.js'
-import { buildCatalog, type Catalog } from './catalog.js'
+import { ALLOWED, REFUSED } from '../../../../../proof/fuzz/sql/corpus.ts'
+import { catalogFor, readCatalog } from '../../../../../proof/fuzz/sql/read-catalog.ts'
+import { SCHEMA } from '../../../../../proof/fuzz/sql/schema.ts'
+import { type Cluster, startCluster } from '../../../../testing/index.ts'
+import { StatementCache } from '../statement-cache.ts'
+import { loadParser } from '../text/parser.ts'
+import { buildCatalog, type Catalog } from './catalog.ts'
 
 // Compares the classifier with a real standby. Every text allowed here runs there. Every text refused here has a
 // reason that names the obstacle.

@@ -1,10 +1,10 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { catalogFor } from '../../../../../proof/fuzz/sql/read-catalog.js'
-import { type Cluster, startCluster } from '../../../../testing/index.js'
-import { analyse } from '../text/analyse.js'
-import { loadParser } from '../text/parser.js'
-import { type StateUse, stateUse } from './state-use.js'
+import { catalogFor } from '../../../../../proof/fuzz/sql/read-catalog.ts'
+import { type Cluster, startCluster } from '../../../../testing/index.ts'
+import { analyse } from '../text/analyse.ts'
+import { loadParser } from '../text/parser.ts'
+import { type StateUse, stateUse } from './state-use.ts'
 
 // Which connection state a statement may read or leave, by its text and a real catalog.
 

@@ -12,11 +12,11 @@
  * reaches any code of the application, such as a trigger (`reaches-code.ts`).
  */
 
-import type { Statement } from '../text/statement.js'
-import type { Catalog, CatalogEntry } from './catalog.js'
-import { Inspection } from './inspection.js'
-import { SEQUENCE, UNLOGGED } from './obstacles.js'
-import { reachesCode } from './reaches-code.js'
+import type { Statement } from '../text/statement.ts'
+import type { Catalog, CatalogEntry } from './catalog.ts'
+import { Inspection } from './inspection.ts'
+import { SEQUENCE, UNLOGGED } from './obstacles.ts'
+import { reachesCode } from './reaches-code.ts'
 
 /**
  * Which state of its connection a statement may read or leave behind (a setting, a lock, a temporary table):

@@ -1,9 +1,9 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import { analyse } from '../text/analyse.js'
-import { loadParser } from '../text/parser.js'
-import { buildCatalog, emptyCatalog } from './catalog.js'
-import type { CatalogRow } from './catalog-query.js'
-import { tableScopes } from './table-scopes.js'
+import { analyse } from '../text/analyse.ts'
+import { loadParser } from '../text/parser.ts'
+import { buildCatalog, emptyCatalog } from './catalog.ts'
+import type { CatalogRow } from './catalog-query.ts'
+import { tableScopes } from './table-scopes.ts'
 
 // Tests each rule alone, with rows as a server would send them. `test/postgres/strategies/table-scopes.long.test.ts` compares the
 // rules with a server.

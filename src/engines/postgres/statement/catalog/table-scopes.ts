@@ -57,10 +57,10 @@
  * - Objects that only a superuser can create are trusted: functions of types and operator classes, and immutable C
  *   functions behind operators and casts.
  */
-import { SCOPE_WRITING } from '../text/builtins.js'
-import { isTemporarySchema } from '../text/names.js'
-import type { Name, Statement, Target } from '../text/statement.js'
-import type { Catalog, CatalogEntry } from './catalog.js'
+import { SCOPE_WRITING } from '../text/builtins.ts'
+import { isTemporarySchema } from '../text/names.ts'
+import type { Name, Statement, Target } from '../text/statement.ts'
+import type { Catalog, CatalogEntry } from './catalog.ts'
 
 /**
  * Returns the tables that a read shows, or that a write changes. Each is given as a scope: the name of the table, or

@@ -1,7 +1,7 @@
 /** Finds the user-defined types in a statement. */
 
-import type { Name, Statement } from '../text/statement.js'
-import type { Catalog, CatalogEntry } from './catalog.js'
+import type { Name, Statement } from '../text/statement.ts'
+import type { Catalog, CatalogEntry } from './catalog.ts'
 
 /**
  * Returns the names of the user-defined types that the values in a statement can have. Such a type comes from a

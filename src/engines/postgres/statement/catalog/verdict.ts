@@ -1,10 +1,10 @@
 /** Decides whether an SQL text may run on a standby. */
 
-import type { Statement } from '../text/statement.js'
-import type { Catalog } from './catalog.js'
-import { Inspection, type Objection } from './inspection.js'
-import { isAboutOneServer, REMOTE } from './obstacles.js'
-import { reachedUse } from './reached-use.js'
+import type { Statement } from '../text/statement.ts'
+import type { Catalog } from './catalog.ts'
+import { Inspection, type Objection } from './inspection.ts'
+import { isAboutOneServer, REMOTE } from './obstacles.ts'
+import { reachedUse } from './reached-use.ts'
 
 /** Whether an SQL text may run on a hot standby, as far as its parse tree and the catalog can tell. */
 export interface StandbyVerdict {

@@ -8,9 +8,9 @@
  * `xmin`, and a standby has the primary's rows. A mismatch raises the error of a missing relation, so the primary takes over as it
  * does for any replica that lacks a migration. A migration that is replayed between the two statements is not noticed.
  */
-import type { Statement } from '../text/statement.js'
-import type { Catalog } from './catalog.js'
-import { reachedVersions } from './reached-use.js'
+import type { Statement } from '../text/statement.ts'
+import type { Catalog } from './catalog.ts'
+import { reachedVersions } from './reached-use.ts'
 
 /** A name may mean a function in each of thousands of schemas. Those that the read reaches last are not checked. */
 const MAX_FUNCTIONS = 100

@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import { analyse } from './analyse.js'
-import { loadParser } from './parser.js'
-import type { Name } from './statement.js'
+import { analyse } from './analyse.ts'
+import { loadParser } from './parser.ts'
+import type { Name } from './statement.ts'
 
 beforeAll(loadParser)
 

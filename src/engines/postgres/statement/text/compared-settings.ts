@@ -1,4 +1,4 @@
-import { settingName } from './session-use.js'
+import { settingName } from './session-use.ts'
 
 /**
  * The built-in settings in which a replica must agree with the primary (`server/settings-sample.ts`). That comparison takes its

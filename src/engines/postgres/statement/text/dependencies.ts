@@ -2,7 +2,7 @@
  * The one list of what PostgreSQL's built-in names depend on, besides replicated rows. A statement's text and a function's
  * source both consult it, and `catalog/reached-use.ts` passes the result on through views, functions and policies.
  */
-import { STATEFUL, words } from './builtins.js'
+import { STATEFUL, words } from './builtins.ts'
 import {
   ADVANCES_SEQUENCES,
   joined,
@@ -14,7 +14,7 @@ import {
   showingLocal,
   USES_CLOCK,
   USES_START_TIME,
-} from './session-use.js'
+} from './session-use.ts'
 
 const FUNCTIONS: readonly (readonly [RegExp, SessionUse])[] = [
   [/^(now|age|transaction_timestamp|current_(date|time|timestamp)|localtime(stamp)?)$/, USES_START_TIME],

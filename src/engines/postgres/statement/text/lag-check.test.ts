@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
-import { analyse } from './analyse.js'
-import { loadParser } from './parser.js'
+import { analyse } from './analyse.ts'
+import { loadParser } from './parser.ts'
 
 beforeAll(() => loadParser())
 

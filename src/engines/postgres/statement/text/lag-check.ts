@@ -1,6 +1,6 @@
 /** Recognizes a read that asks a standby about its own replication. `sql/send/replica-pool.ts` routes it. */
-import { OF_LAG_CHECKS, OF_RECOVERY } from './builtins.js'
-import type { Name, Statement } from './statement.js'
+import { OF_LAG_CHECKS, OF_RECOVERY } from './builtins.ts'
+import type { Name, Statement } from './statement.ts'
 
 const RECEIVER = 'pg_stat_wal_receiver'
 const VIEWS = [RECEIVER, 'pg_stat_replication', 'pg_stat_recovery_prefetch', 'pg_stat_database_conflicts']

@@ -1,7 +1,7 @@
 /** What can be known of a text that is not parsed. Most long reads are long only by a list of values. */
-import { beginsLikeRead, skim } from '../../../sql/statement/skim.js'
-import { withoutValues } from '../../without-values.js'
-import type { Statement } from './statement.js'
+import { beginsLikeRead, skim } from '../../../sql/statement/skim.ts'
+import { withoutValues } from '../../without-values.ts'
+import type { Statement } from './statement.ts'
 
 /** Taking the values out of a longer text would hold up the event loop. */
 export const MAX_SHORTENED = 1024 * 1024

@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from 'vitest'
-import { analyse } from './analyse.js'
-import { stateWithoutParser } from './only-state.js'
-import { loadParser } from './parser.js'
+import { analyse } from './analyse.ts'
+import { stateWithoutParser } from './only-state.ts'
+import { loadParser } from './parser.ts'
 
 beforeAll(loadParser)
 

@@ -1,10 +1,10 @@
 /** Recognizes texts whose only purpose is state for later statements: see `SqlStatement.onlyLeavesState`. */
-import { NameCollector } from './names.js'
-import type { Fields } from './parser.js'
-import type { Statement } from './statement.js'
-import { isTemporaryDdl } from './temporary-ddl.js'
-import { onlyChangesSession } from './text-settings.js'
-import { builtInName, list, nodeOf } from './tree.js'
+import { NameCollector } from './names.ts'
+import type { Fields } from './parser.ts'
+import type { Statement } from './statement.ts'
+import { isTemporaryDdl } from './temporary-ddl.ts'
+import { onlyChangesSession } from './text-settings.ts'
+import { builtInName, list, nodeOf } from './tree.ts'
 
 export const CURSOR_WITH_HOLD = 0x20
 

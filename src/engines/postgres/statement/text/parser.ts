@@ -3,10 +3,10 @@
  *
  * A parse can cost more than the read itself, and grows with the text. So the results are cached by text and by shape.
  */
-import { describeError } from '../../../../core/support/describe-error.js'
-import { ConfigurationError } from '../../../../core/support/errors.js'
-import { setTimeout } from '../../../../core/support/timers.js'
-import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.js'
+import { describeError } from '../../../../core/support/describe-error.ts'
+import { ConfigurationError } from '../../../../core/support/errors.ts'
+import { setTimeout } from '../../../../core/support/timers.ts'
+import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.ts'
 
 /** A node of the parse tree, or the fields of one. Keys that begin with a capital letter are node types. */
 export type Fields = Readonly<Record<string, unknown>>

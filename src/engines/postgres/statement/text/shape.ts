@@ -7,8 +7,8 @@
  *
  * The shape is parsed, and not the first text that has it, so one caller's malformed value cannot affect other callers.
  */
-import { withoutValues } from '../../without-values.js'
-import type { Statement } from './statement.js'
+import { withoutValues } from '../../without-values.ts'
+import type { Statement } from './statement.ts'
 
 /** The parser refuses a NUL. Other control characters are so rare that their texts need no shape either. */
 const CONTROL_CHARACTER = /[^\P{Cc}\t\n\r]/u

@@ -1,6 +1,6 @@
-import type { TransactionModes } from '../../../sql/statement/transaction-modes.js'
-import type { ConstantSetting } from './constant-settings.js'
-import type { SessionUse } from './session-use.js'
+import type { TransactionModes } from '../../../sql/statement/transaction-modes.ts'
+import type { ConstantSetting } from './constant-settings.ts'
+import type { SessionUse } from './session-use.ts'
 
 /** A name as it is written in SQL. Without a schema, the server looks it up by the `SearchPath`. */
 export interface Name {

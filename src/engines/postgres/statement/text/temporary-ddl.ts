@@ -1,7 +1,7 @@
 /** Recognizes DDL for temporary objects, which no other connection sees. Sequelize's `findOrCreate` sends it for each new row. */
-import { isTemporarySchema } from './names.js'
-import type { Fields } from './parser.js'
-import { isFields, list, nodeOf, strings, text } from './tree.js'
+import { isTemporarySchema } from './names.ts'
+import type { Fields } from './parser.ts'
+import { isFields, list, nodeOf, strings, text } from './tree.ts'
 
 /** Whether the text alone shows that a statement changes only temporary objects. A plain `DROP TABLE name` does not. */
 export function isTemporaryDdl(statement: Fields): boolean {

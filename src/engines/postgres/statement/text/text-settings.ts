@@ -1,7 +1,7 @@
 /** Finds what a parsed SQL text depends on and which settings it changes by itself, without the code that it reaches. */
-import { STATEFUL } from './builtins.js'
-import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from './dependencies.js'
-import type { Fields } from './parser.js'
+import { STATEFUL } from './builtins.ts'
+import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from './dependencies.ts'
+import type { Fields } from './parser.ts'
 import {
   changing,
   joined,
@@ -12,9 +12,9 @@ import {
   type SessionUse,
   settingName,
   USES_START_TIME,
-} from './session-use.js'
-import type { SettingChange } from './statement.js'
-import { argumentsOf, builtInName, constant, isFields, list, nodeOf, strings, text } from './tree.js'
+} from './session-use.ts'
+import type { SettingChange } from './statement.ts'
+import { argumentsOf, builtInName, constant, isFields, list, nodeOf, strings, text } from './tree.ts'
 
 export class TextSettings {
   readonly #sets: { readonly change: SettingChange; readonly at: number }[] = []

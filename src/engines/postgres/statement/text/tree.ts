@@ -1,5 +1,5 @@
 /** Reads the nodes of a parse tree. */
-import type { Fields } from './parser.js'
+import type { Fields } from './parser.ts'
 
 export function isFields(value: unknown): value is Fields {
   return typeof value === 'object' && value !== null && !Array.isArray(value)

@@ -5,10 +5,10 @@
  * and each try at one of them costs a `lock_timeout`. After the first, one query tells which names to leave out. Halving
  * the list finds the few that it misses, such as a function that reads a blocked view.
  */
-import type { Clock } from '../../../../core/support/clock.js'
-import type { RunCatalogQuery } from '../catalog/catalog-query.js'
-import { codeOf } from '../catalog/error-code.js'
-import { CATALOG_SETTINGS, NameList } from '../catalog/name-list.js'
+import type { Clock } from '../../../../core/support/clock.ts'
+import type { RunCatalogQuery } from '../catalog/catalog-query.ts'
+import { codeOf } from '../catalog/error-code.ts'
+import { CATALOG_SETTINGS, NameList } from '../catalog/name-list.ts'
 
 export const LOCK_NOT_AVAILABLE = '55P03'
 /** After this time, a list that runs into a lock is left out whole. Statements will ask again for the names that they use. */

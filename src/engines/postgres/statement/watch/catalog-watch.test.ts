@@ -3,14 +3,14 @@
  * `test/postgres/statements/catalog.long.test.ts` runs the queries on servers.
  */
 import { beforeAll, expect, test } from 'vitest'
-import { answer, newCluster } from '../../../../../test/core/fixtures.js'
-import { recordedLog } from '../../../../../test/core/recorded-log.js'
-import { VirtualClock } from '../../../../core/support/virtual-clock.js'
-import type { PostgresNode } from '../../connections/postgres-node.js'
-import { CatalogClassifier } from '../catalog-classifier.js'
-import { loadParser, NameList, type RunCatalogQuery } from '../index.js'
-import { CatalogWatch } from './catalog-watch.js'
-import { SNAPSHOT_QUERY } from './fingerprint-query.js'
+import { answer, newCluster } from '../../../../../test/core/fixtures.ts'
+import { recordedLog } from '../../../../../test/core/recorded-log.ts'
+import { VirtualClock } from '../../../../core/support/virtual-clock.ts'
+import type { PostgresNode } from '../../connections/postgres-node.ts'
+import { CatalogClassifier } from '../catalog-classifier.ts'
+import { loadParser, NameList, type RunCatalogQuery } from '../index.ts'
+import { CatalogWatch } from './catalog-watch.ts'
+import { SNAPSHOT_QUERY } from './fingerprint-query.ts'
 
 beforeAll(loadParser)
 

@@ -7,20 +7,20 @@
  * than a second old, and was asked for after the last DDL that went through this process. So a late or failed check
  * cannot make old knowledge count for longer. DDL causes no check by itself: an installer sends hundreds in a row.
  */
-import type { Cluster } from '../../../../core/cluster/cluster.js'
-import type { OperatorLog } from '../../../../core/events/operator-log.js'
-import type { Clock, Timer } from '../../../../core/support/clock.js'
-import { inBackground } from '../../../../core/support/in-background.js'
-import { stopwatch } from '../../../../core/support/stopwatch.js'
-import type { Catalog } from '../catalog/catalog.js'
-import type { RunCatalogQuery } from '../catalog/catalog-query.js'
-import { codeOf } from '../catalog/error-code.js'
-import { NameList } from '../catalog/name-list.js'
-import { leavesMoreThan } from '../catalog/reached-use.js'
-import { addBesideLocks, LOCK_NOT_AVAILABLE } from './beside-locks.js'
-import { FingerprintChecks } from './fingerprint-checks.js'
-import { type CatalogSource, type Confirm, Knowledge } from './knowledge.js'
-import { ReplicaConfirmation } from './replica-confirmation.js'
+import type { Cluster } from '../../../../core/cluster/cluster.ts'
+import type { OperatorLog } from '../../../../core/events/operator-log.ts'
+import type { Clock, Timer } from '../../../../core/support/clock.ts'
+import { inBackground } from '../../../../core/support/in-background.ts'
+import { stopwatch } from '../../../../core/support/stopwatch.ts'
+import type { Catalog } from '../catalog/catalog.ts'
+import type { RunCatalogQuery } from '../catalog/catalog-query.ts'
+import { codeOf } from '../catalog/error-code.ts'
+import { NameList } from '../catalog/name-list.ts'
+import { leavesMoreThan } from '../catalog/reached-use.ts'
+import { addBesideLocks, LOCK_NOT_AVAILABLE } from './beside-locks.ts'
+import { FingerprintChecks } from './fingerprint-checks.ts'
+import { type CatalogSource, type Confirm, Knowledge } from './knowledge.ts'
+import { ReplicaConfirmation } from './replica-confirmation.ts'
 
 /** The shortest time between two checks of the fingerprint. With more than 1,000 known objects it grows with their number. */
 const CHECK_EVERY_MS = 400

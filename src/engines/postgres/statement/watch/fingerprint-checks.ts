@@ -7,13 +7,13 @@
  * Every read that lacks certainty asks for a check. So without a pause after a
  * failure, a slow catalog would keep a backend busy for ever.
  */
-import type { Node } from '../../../../core/node/node.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { describeError } from '../../../../core/support/describe-error.js'
-import { stopwatch } from '../../../../core/support/stopwatch.js'
-import { codeOf } from '../catalog/error-code.js'
-import { CHECK_SETTINGS, type FingerprintRow, LONG_CHECK_MS, LONG_CHECK_SETTINGS, QUICK_CHECK_MS } from './fingerprint-query.js'
-import { type CatalogSource, type Confirm, type Knowledge, queryPastPooler } from './knowledge.js'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { describeError } from '../../../../core/support/describe-error.ts'
+import { stopwatch } from '../../../../core/support/stopwatch.ts'
+import { codeOf } from '../catalog/error-code.ts'
+import { CHECK_SETTINGS, type FingerprintRow, LONG_CHECK_MS, LONG_CHECK_SETTINGS, QUICK_CHECK_MS } from './fingerprint-query.ts'
+import { type CatalogSource, type Confirm, type Knowledge, queryPastPooler } from './knowledge.ts'
 
 /** A check of more objects would delay the monitor. */
 const MAX_QUICK_OBJECTS = 5_000

@@ -1,12 +1,12 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { catalogFor } from '../../../../../proof/fuzz/sql/read-catalog.js'
-import { type Cluster, startCluster } from '../../../../testing/index.js'
-import { NameList } from '../catalog/name-list.js'
-import { tableScopes } from '../catalog/table-scopes.js'
-import { analyse } from '../text/analyse.js'
-import { loadParser } from '../text/parser.js'
-import { fingerprintQuery } from './fingerprint-query.js'
+import { catalogFor } from '../../../../../proof/fuzz/sql/read-catalog.ts'
+import { type Cluster, startCluster } from '../../../../testing/index.ts'
+import { NameList } from '../catalog/name-list.ts'
+import { tableScopes } from '../catalog/table-scopes.ts'
+import { analyse } from '../text/analyse.ts'
+import { loadParser } from '../text/parser.ts'
+import { fingerprintQuery } from './fingerprint-query.ts'
 
 // What the fingerprint notices, and calls that no text shows, on a real catalog.
 

@@ -1,5 +1,5 @@
 /** The cheap queries that tell whether a migration has changed an object that statements use. */
-import { catalogSettings, EVERY, type NameList, nameTables } from '../catalog/name-list.js'
+import { catalogSettings, EVERY, type NameList, nameTables } from '../catalog/name-list.ts'
 
 export interface FingerprintRow {
   readonly sum: string

@@ -1,11 +1,11 @@
 /** What Tidemark has read of PostgreSQL's catalog, and when that was last found to be true. */
-import type { Node } from '../../../../core/node/node.js'
-import type { Observation } from '../../../../core/position/timeline.js'
-import { Catalog } from '../catalog/catalog.js'
-import type { RunCatalogQuery } from '../catalog/catalog-query.js'
-import type { NameList } from '../catalog/name-list.js'
-import { type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
-import { lookUp } from './look-up.js'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import { Catalog } from '../catalog/catalog.ts'
+import type { RunCatalogQuery } from '../catalog/catalog-query.ts'
+import type { NameList } from '../catalog/name-list.ts'
+import { type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.ts'
+import { lookUp } from './look-up.ts'
 
 /** A query in two parts, so that the second can be prepared. */
 export interface CatalogQuery {

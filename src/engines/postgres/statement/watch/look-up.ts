@@ -1,11 +1,11 @@
 /** Looks names up in PostgreSQL's catalog, together with all names that their objects use. */
 import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers/promises'
-import type { Catalog } from '../catalog/catalog.js'
-import { type CatalogRow, catalogQuery, type RunCatalogQuery } from '../catalog/catalog-query.js'
-import { isPlainLibrary, settingsOfLibrary } from '../catalog/libraries.js'
-import { NameList } from '../catalog/name-list.js'
-import { type FingerprintRow, fingerprintQuery } from './fingerprint-query.js'
+import type { Catalog } from '../catalog/catalog.ts'
+import { type CatalogRow, catalogQuery, type RunCatalogQuery } from '../catalog/catalog-query.ts'
+import { isPlainLibrary, settingsOfLibrary } from '../catalog/libraries.ts'
+import { NameList } from '../catalog/name-list.ts'
+import { type FingerprintRow, fingerprintQuery } from './fingerprint-query.ts'
 
 /** After this much work without a pause, the application gets a turn of the event loop. */
 const SLICE_MS = 5

@@ -3,15 +3,15 @@
  * `test/postgres/statements/catalog-on-replica.long.test.ts` runs the queries on servers.
  */
 import { beforeAll, expect, test } from 'vitest'
-import { answer, clusterAt } from '../../../../../test/core/fixtures.js'
-import { recordedLog } from '../../../../../test/core/recorded-log.js'
-import type { Node } from '../../../../core/node/node.js'
-import type { Observation } from '../../../../core/position/timeline.js'
-import { VirtualClock } from '../../../../core/support/virtual-clock.js'
-import { loadParser, NameList, type RunCatalogQuery } from '../index.js'
-import { CatalogWatch } from './catalog-watch.js'
-import { SNAPSHOT_QUERY } from './fingerprint-query.js'
-import type { CatalogSource, MonitorSession } from './knowledge.js'
+import { answer, clusterAt } from '../../../../../test/core/fixtures.ts'
+import { recordedLog } from '../../../../../test/core/recorded-log.ts'
+import type { Node } from '../../../../core/node/node.ts'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import { VirtualClock } from '../../../../core/support/virtual-clock.ts'
+import { loadParser, NameList, type RunCatalogQuery } from '../index.ts'
+import { CatalogWatch } from './catalog-watch.ts'
+import { SNAPSHOT_QUERY } from './fingerprint-query.ts'
+import type { CatalogSource, MonitorSession } from './knowledge.ts'
 
 beforeAll(loadParser)
 

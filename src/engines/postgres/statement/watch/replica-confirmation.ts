@@ -13,12 +13,12 @@
  * **A replica can only confirm.** After a mismatch, an error or a timeout, the primary computes the fingerprint within the
  * same check. Waiting cannot hide a migration, because certainty is counted from the start of a check.
  */
-import type { Observation } from '../../../../core/position/timeline.js'
-import type { Clock } from '../../../../core/support/clock.js'
-import { settleWithin } from '../../../../core/support/settle-within.js'
-import { codeOf } from '../catalog/error-code.js'
-import { CONFIRMATION_SETTINGS, type FingerprintRow } from './fingerprint-query.js'
-import type { CatalogSource, Fingerprint, MonitorSession } from './knowledge.js'
+import type { Observation } from '../../../../core/position/timeline.ts'
+import type { Clock } from '../../../../core/support/clock.ts'
+import { settleWithin } from '../../../../core/support/settle-within.ts'
+import { codeOf } from '../catalog/error-code.ts'
+import { CONFIRMATION_SETTINGS, type FingerprintRow } from './fingerprint-query.ts'
+import type { CatalogSource, Fingerprint, MonitorSession } from './knowledge.ts'
 
 /** The pause before a replica that lacks the position is asked again. */
 const RETRY_MS = 30

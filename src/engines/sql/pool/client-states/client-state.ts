@@ -1,14 +1,14 @@
 /** What a checked-out client and its states know of each other. `../checkout.ts` lists the states and their transitions. */
-import type { Scope } from '../../../../core/execution/execution-context.js'
-import type { PrimaryNeed } from '../../../../core/execution/failover-wait.js'
-import type { ScopeId } from '../../../../core/token/scope.js'
-import type { StatementOptions } from '../../options/query-options.js'
-import type { SqlStatements } from '../../send/statements.js'
-import type { SqlTypes } from '../../statement/sql-types.js'
-import type { TransactionModes } from '../../statement/transaction-modes.js'
-import type { ClientStatement, SqlHeldConnection, StatementResult } from '../held-connection.js'
-import type { PlainTransaction } from '../plain-transaction.js'
-import type { StatementQueue } from '../statement-queue.js'
+import type { Scope } from '../../../../core/execution/execution-context.ts'
+import type { PrimaryNeed } from '../../../../core/execution/failover-wait.ts'
+import type { ScopeId } from '../../../../core/token/scope.ts'
+import type { StatementOptions } from '../../options/query-options.ts'
+import type { SqlStatements } from '../../send/statements.ts'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import type { TransactionModes } from '../../statement/transaction-modes.ts'
+import type { ClientStatement, SqlHeldConnection, StatementResult } from '../held-connection.ts'
+import type { PlainTransaction } from '../plain-transaction.ts'
+import type { StatementQueue } from '../statement-queue.ts'
 
 export type Running<T extends SqlTypes> = Promise<StatementResult<T['result']>>
 

@@ -1,9 +1,9 @@
 /** The steps after a statement of a client that is not pinned. */
 
-import type { SqlTypes } from '../../statement/sql-types.js'
-import type { ClientStatement } from '../held-connection.js'
-import type { PlainTransaction } from '../plain-transaction.js'
-import type { Client, Running } from './client-state.js'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import type { ClientStatement } from '../held-connection.ts'
+import type { PlainTransaction } from '../plain-transaction.ts'
+import type { Client, Running } from './client-state.ts'
 
 /** Waits for a statement that has been sent, and then releases the connection if the client does not need it any more. */
 export async function finishStatement<T extends SqlTypes>(

@@ -1,7 +1,7 @@
-import { untilAborted } from '../../../../core/support/until-aborted.js'
-import type { SqlTypes } from '../../statement/sql-types.js'
-import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.js'
-import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
+import { untilAborted } from '../../../../core/support/until-aborted.ts'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
+import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
 
 /**
  * The client keeps one connection to the primary until its release, so there is nothing to route. The core's `Transaction`

@@ -1,10 +1,10 @@
-import type { SqlTypes } from '../../statement/sql-types.js'
-import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.js'
-import type { LeadingStatements, PlainTransaction } from '../plain-transaction.js'
-import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
-import { finishStatement, notePlainStatement } from './finish-statement.js'
-import { Pinned, sendOnPrimary, waitForOtherRegions } from './pinned.js'
-import { holdConnectionFor } from './unconnected.js'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
+import type { LeadingStatements, PlainTransaction } from '../plain-transaction.ts'
+import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
+import { finishStatement, notePlainStatement } from './finish-statement.ts'
+import { Pinned, sendOnPrimary, waitForOtherRegions } from './pinned.ts'
+import { holdConnectionFor } from './unconnected.ts'
 
 /** The state of a client that keeps this connection to the primary. `plain`: its transaction, if it lacks READ ONLY. */
 export function stateOnPrimary<T extends SqlTypes>(

@@ -1,10 +1,10 @@
 /** Decides whether the primary retries a client's statement that has failed on a replica, and reports such a retry. */
-import { publish } from '../../../../core/events/events.js'
-import { PrimaryRetry } from '../../../../core/execution/replica-errors.js'
-import { Reroute } from '../../../../core/routing/reroute.js'
-import type { SqlTypes } from '../../statement/sql-types.js'
-import type { ClientStatement, SqlHeldConnection } from '../held-connection.js'
-import type { Client } from './client-state.js'
+import { publish } from '../../../../core/events/events.ts'
+import { PrimaryRetry } from '../../../../core/execution/replica-errors.ts'
+import { Reroute } from '../../../../core/routing/reroute.ts'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import type { ClientStatement, SqlHeldConnection } from '../held-connection.ts'
+import type { Client } from './client-state.ts'
 
 /** Why the primary should run the statement. `undefined`: the application gets the error. */
 export function rerouteFor<T extends SqlTypes>(

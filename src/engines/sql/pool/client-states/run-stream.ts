@@ -1,12 +1,12 @@
 /** Runs a cursor or a stream of a checked-out client. It stays open across round trips, so it always holds a connection. */
-import type { Scope } from '../../../../core/execution/execution-context.js'
-import type { Reroute } from '../../../../core/routing/reroute.js'
-import type { StatementOptions } from '../../options/query-options.js'
-import type { SqlTypes } from '../../statement/sql-types.js'
-import type { SqlHeldConnection } from '../held-connection.js'
-import type { Client, StreamStatement } from './client-state.js'
-import { OnReplica } from './on-replica.js'
-import { logRetry, publishReroute, rerouteFor, staysOnReplica } from './retry-on-primary.js'
+import type { Scope } from '../../../../core/execution/execution-context.ts'
+import type { Reroute } from '../../../../core/routing/reroute.ts'
+import type { StatementOptions } from '../../options/query-options.ts'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import type { SqlHeldConnection } from '../held-connection.ts'
+import type { Client, StreamStatement } from './client-state.ts'
+import { OnReplica } from './on-replica.ts'
+import { logRetry, publishReroute, rerouteFor, staysOnReplica } from './retry-on-primary.ts'
 
 /**
  * Sends a cursor or a stream, and resolves to its error, if any. After an error before the first row it may call `willRetry`. If

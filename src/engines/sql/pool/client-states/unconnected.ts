@@ -1,10 +1,10 @@
-import { NotReadyError } from '../../../../core/routing/degrade.js'
-import { NotServedError } from '../../../../core/routing/not-served-error.js'
-import { runsAnywhere } from '../../statement/classified.js'
-import type { SqlTypes } from '../../statement/sql-types.js'
-import type { ClientStatement } from '../held-connection.js'
-import { PlainTransaction, requestsPrimary } from '../plain-transaction.js'
-import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
+import { NotReadyError } from '../../../../core/routing/degrade.ts'
+import { NotServedError } from '../../../../core/routing/not-served-error.ts'
+import { runsAnywhere } from '../../statement/classified.ts'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import type { ClientStatement } from '../held-connection.ts'
+import { PlainTransaction, requestsPrimary } from '../plain-transaction.ts'
+import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
 
 /** The client holds no connection. A read that runs anywhere is routed like `pool.query`, and any other statement connects. */
 export class Unconnected<T extends SqlTypes> implements ClientState<T> {

@@ -1,13 +1,13 @@
-import { FailoverRetry } from '../../../../core/execution/failover-retry.js'
-import type { SqlTypes } from '../../statement/sql-types.js'
-import { ClientRetry, primaryNeedOf } from '../client-retry.js'
-import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.js'
-import type { PlainTransaction } from '../plain-transaction.js'
-import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
-import { finishStatement } from './finish-statement.js'
-import { sendOnPrimary, waitForOtherRegions } from './pinned.js'
-import { stateOnPrimary } from './provisional.js'
-import { holdConnectionFor } from './unconnected.js'
+import { FailoverRetry } from '../../../../core/execution/failover-retry.ts'
+import type { SqlTypes } from '../../statement/sql-types.ts'
+import { ClientRetry, primaryNeedOf } from '../client-retry.ts'
+import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
+import type { PlainTransaction } from '../plain-transaction.ts'
+import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
+import { finishStatement } from './finish-statement.ts'
+import { sendOnPrimary, waitForOtherRegions } from './pinned.ts'
+import { stateOnPrimary } from './provisional.ts'
+import { holdConnectionFor } from './unconnected.ts'
 
 /** How a statement gets its next connection. */
 type Connect = () => Promise<unknown>
