@@ -1,11 +1,5 @@
 /** The main entry point `tidemark`: the parts that do not depend on the kind of database. */
-export { type CacheStore, type MemoryCacheStoreOptions, memoryCacheStore } from './core/cache/cache-store.ts'
-export {
-  type CacheReadOptions,
-  type FencedCache,
-  type FencedCacheOptions,
-  fencedCache,
-} from './core/cache/fenced-cache.ts'
+
 export type { Audience } from './core/database/audience.ts'
 export type { CanaryResult, Events, FailoverWaitState, RerouteReason } from './core/events/events.ts'
 export type { FailoverLoss } from './core/events/failover-loss.ts'
@@ -24,9 +18,7 @@ export type { Ladder, Rung } from './core/routing/ladder.ts'
 export { NotServedError } from './core/routing/not-served-error.ts'
 export type { PresetName } from './core/routing/presets.ts'
 export { primary } from './core/routing/primary.ts'
-export { type Quorum, type QuorumOptions, quorum } from './core/routing/quorum.ts'
 export { replica } from './core/routing/replica.ts'
-export { type SessionCacheOptions, sessionCache } from './core/routing/session-cache.ts'
 export { type StickyOptions, sticky } from './core/routing/sticky.ts'
 export { wait } from './core/routing/wait.ts'
 export {
@@ -36,12 +28,21 @@ export {
   NotAppliedError,
   type WritePolicy,
 } from './core/routing/write-policy.ts'
-export type { Freshness } from './core/session/freshness.ts'
-export type { LastWrite } from './core/session/last-write.ts'
-export type { Session } from './core/session/public-session.ts'
-export type { SessionOptions } from './core/session/session-options.ts'
-export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './core/store/token-store.ts'
 export { ConfigurationError, MissingPeerError, TidemarkError } from './core/support/errors.ts'
-export type { ConsistencyToken } from './core/token/codec.ts'
-export type { Guarantee } from './core/token/history.ts'
-export type { TokenRejection } from './core/token/layout.ts'
+export { type CacheStore, type MemoryCacheStoreOptions, memoryCacheStore } from './modes/caches/cache-store.ts'
+export {
+  type CacheReadOptions,
+  type FencedCache,
+  type FencedCacheOptions,
+  fencedCache,
+} from './modes/caches/fenced-cache.ts'
+export { type SessionCacheOptions, sessionCache } from './modes/caches/session-cache.ts'
+export { type Quorum, type QuorumOptions, quorum } from './modes/quorum/quorum.ts'
+export type { Freshness } from './modes/sessions/session/freshness.ts'
+export type { LastWrite } from './modes/sessions/session/last-write.ts'
+export type { Session } from './modes/sessions/session/public-session.ts'
+export type { SessionOptions } from './modes/sessions/session/session-options.ts'
+export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './modes/sessions/store/token-store.ts'
+export type { ConsistencyToken } from './modes/sessions/token/codec.ts'
+export type { Guarantee } from './modes/sessions/token/history.ts'
+export type { TokenRejection } from './modes/sessions/token/layout.ts'

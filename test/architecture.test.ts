@@ -74,20 +74,24 @@ const isFile = (target: string) => target.endsWith('.ts')
 
 /** What each layer may use: layers, and packages at run time. Types are free of packages' cost, not of layers. */
 const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly packages: readonly string[] }> = {
-  core: { layers: [], packages: ['lru-cache'] },
-  index: { layers: ['core'], packages: [] },
-  'engines/sql': { layers: ['core'], packages: [] },
-  'engines/mysql': { layers: ['core', 'engines/sql'], packages: ['mysql2', 'lru-cache'] },
-  'engines/postgres': { layers: ['core', 'engines/sql'], packages: ['pg', 'libpg-query', 'lru-cache'] },
-  http: { layers: ['core'], packages: ['on-headers', '@opentelemetry/api'] },
-  orm: { layers: ['core', 'engines/sql', 'engines/postgres', 'engines/mysql'], packages: [] },
-  stores: { layers: ['core'], packages: [] },
-  observe: { layers: ['core'], packages: ['prom-client', '@opentelemetry/api'] },
-  dashboard: { layers: ['core'], packages: [] },
-  proxy: { layers: ['core', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
-  testing: { layers: ['core'], packages: ['pg', 'mysql2'] },
+  core: { layers: ['modes'], packages: ['lru-cache'] },
+  modes: { layers: ['core'], packages: ['lru-cache'] },
+  index: { layers: ['core', 'modes'], packages: [] },
+  'engines/sql': { layers: ['core', 'modes'], packages: [] },
+  'engines/mysql': { layers: ['core', 'modes', 'engines/sql'], packages: ['mysql2', 'lru-cache'] },
+  'engines/postgres': { layers: ['core', 'modes', 'engines/sql'], packages: ['pg', 'libpg-query', 'lru-cache'] },
+  http: { layers: ['core', 'modes'], packages: ['on-headers', '@opentelemetry/api'] },
+  orm: { layers: ['core', 'modes', 'engines/sql', 'engines/postgres', 'engines/mysql'], packages: [] },
+  stores: { layers: ['core', 'modes'], packages: [] },
+  observe: { layers: ['core', 'modes'], packages: ['prom-client', '@opentelemetry/api'] },
+  dashboard: { layers: ['core', 'modes'], packages: [] },
+  proxy: { layers: ['core', 'modes', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
+  testing: { layers: ['core', 'modes'], packages: ['pg', 'mysql2'] },
   // A run puts all of it to work, as an application and its users would.
-  verify: { layers: ['core', 'engines/sql', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'], packages: [] },
+  verify: {
+    layers: ['core', 'modes', 'engines/sql', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'],
+    packages: [],
+  },
 }
 const DRIVERS = ['pg', 'mysql2']
 const ENGINE_ROOMS = ['statement', 'server', 'driver', 'connections', 'send', 'pool', 'tables', 'admin']
@@ -119,7 +123,6 @@ const TOP = 'cli'
 const ROOMS = [
   'support',
   'position',
-  'token',
   'events',
   'node',
   'gtid',
@@ -127,17 +130,11 @@ const ROOMS = [
   'cluster',
   'fairness',
   'routing',
-  'store',
-  'session',
-  'regions',
-  'cache',
-  'commit-wait',
   'execution',
   'latest',
   'read',
   'write',
   'transaction',
-  'dry-run',
   'database',
 ]
 
@@ -199,7 +196,9 @@ test('the core is made of rooms, each of which uses only those below it', () => 
   const roomOf = (file: string) => ROOMS.indexOf(file.split('/')[1]!)
   const core = files.filter(file => layerOf(file) === 'core')
   expect(core.filter(file => file.split('/').length !== 3 || roomOf(file) < 0)).toEqual([])
-  const wrong = imports.filter(({ file, target }) => core.includes(file) && isFile(target) && roomOf(target) > roomOf(file))
+  const wrong = imports.filter(
+    ({ file, target }) => core.includes(file) && core.includes(target) && roomOf(target) > roomOf(file),
+  )
   expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
 })
 

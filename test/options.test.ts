@@ -1,6 +1,5 @@
 /** Every function with options refuses an unknown option, and suggests the nearest name. This needs no server. */
 import { afterAll, expect, test } from 'vitest'
-import { TokenCodec } from '../src/core/token/codec.ts'
 import { dashboard } from '../src/dashboard/index.ts'
 import { postgresTokenStore, Tidemark, tidemark } from '../src/engines/postgres/index.ts'
 import {
@@ -18,6 +17,7 @@ import {
   sticky,
   wait,
 } from '../src/index.ts'
+import { TokenCodec } from '../src/modes/sessions/token/codec.ts'
 import { openTelemetry, prometheus } from '../src/observe/index.ts'
 import { redisCacheStore, redisTokenStore } from '../src/stores/redis/index.ts'
 import { checkHistory, HistoryRecorder, startCluster } from '../src/testing/index.ts'

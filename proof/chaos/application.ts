@@ -4,11 +4,11 @@ import { LostWriteError, type LostWrites, NoPrimaryError } from '../../src/core/
 import { NotServedError } from '../../src/core/routing/not-served-error.ts'
 import type { PresetName } from '../../src/core/routing/presets.ts'
 import { COMMITTED } from '../../src/core/routing/write-policy.ts'
-import type { SessionOptions, Tokens } from '../../src/core/session/session.ts'
-import type { TokenStore } from '../../src/core/store/token-store.ts'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
-import type { Guarantee } from '../../src/core/token/history.ts'
 import { readYourWrites } from '../../src/http/node.ts'
+import type { SessionOptions, Tokens } from '../../src/modes/sessions/session/session.ts'
+import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
+import type { Guarantee } from '../../src/modes/sessions/token/history.ts'
 import { engineOf } from '../../src/verify/engines/index.ts'
 import {
   promisePool,

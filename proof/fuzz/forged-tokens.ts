@@ -2,9 +2,9 @@ import { createHmac } from 'node:crypto'
 import * as fc from 'fast-check'
 import { Position } from '../../src/core/position/position.ts'
 import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
-import { TokenCodec } from '../../src/core/token/codec.ts'
-import { allWrites, EMPTY_HISTORY, type History, joinHistories } from '../../src/core/token/history.ts'
-import { BINDING_BYTES, SIGNATURE_BYTES } from '../../src/core/token/layout.ts'
+import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
+import { allWrites, EMPTY_HISTORY, type History, joinHistories } from '../../src/modes/sessions/token/history.ts'
+import { BINDING_BYTES, SIGNATURE_BYTES } from '../../src/modes/sessions/token/layout.ts'
 import { hostileText } from './hostile-text.ts'
 
 export const SECRETS = ['the signing secret of this run', 'the secret before it, still accepted']
@@ -80,7 +80,7 @@ export function isForeign({ issuer, owner }: Issued, user: string | undefined): 
 
 /**
  * The one effect that another user's genuine token may have on a session's positions: a write that the session's own `reads`
- * already include counts among its writes (`src/core/session/other-user-floor.ts`). Returns `history` with those writes.
+ * already include counts among its writes (`src/modes/sessions/session/other-user-floor.ts`). Returns `history` with those writes.
  */
 export function withSeenWritesOf(genuine: readonly string[], reads: Position, history: History): History {
   return genuine

@@ -1,10 +1,16 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import * as fc from 'fast-check'
-import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/core/session/session.ts'
 import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
-import { TokenCodec } from '../../src/core/token/codec.ts'
-import { EMPTY_HISTORY, type History, includesHistory, joinHistories, sameHistory } from '../../src/core/token/history.ts'
 import { type Exchange, type HttpDatabase, type HttpSession, tokenExchange } from '../../src/http/exchange.ts'
+import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/modes/sessions/session/session.ts'
+import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
+import {
+  EMPTY_HISTORY,
+  type History,
+  includesHistory,
+  joinHistories,
+  sameHistory,
+} from '../../src/modes/sessions/token/history.ts'
 import { COUNTED_ISSUERS, forge, isForeign, issued, SECRETS, user, withSeenWritesOf } from './forged-tokens.ts'
 import { hostileText } from './hostile-text.ts'
 import { type Finding, Tally, type Target } from './target.ts'

@@ -7,12 +7,12 @@ import { DEFAULT_LADDER } from '../../src/core/routing/fastest.ts'
 import { fenceOf } from '../../src/core/routing/fence.ts'
 import { Router } from '../../src/core/routing/router.ts'
 import { Walk } from '../../src/core/routing/walk.ts'
-import { Session, type Tokens } from '../../src/core/session/session.ts'
 import type { Clock } from '../../src/core/support/clock.ts'
 import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
-import { TokenCodec, type TokenCodecOptions } from '../../src/core/token/codec.ts'
-import { type Guarantee, type History, sameHistory } from '../../src/core/token/history.ts'
-import { TokenRejectedError } from '../../src/core/token/layout.ts'
+import { Session, type Tokens } from '../../src/modes/sessions/session/session.ts'
+import { TokenCodec, type TokenCodecOptions } from '../../src/modes/sessions/token/codec.ts'
+import { type Guarantee, type History, sameHistory } from '../../src/modes/sessions/token/history.ts'
+import { TokenRejectedError } from '../../src/modes/sessions/token/layout.ts'
 import {
   ACCEPTED_ISSUERS,
   COUNTED_ISSUERS,

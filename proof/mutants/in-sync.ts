@@ -7,12 +7,12 @@ const WITHOUT_TOKEN = 'test/core/commit-wait.test.ts'
 const KNOWN_USER = 'a known user without a token, while others write steadily'
 
 export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/commit-wait/wait-list.ts', [
+  ...mutantsOf('src/modes/commit-wait/wait-list.ts', [
     ['skips-at-once', 'Math.min(each.until, now + OUTLAST_MS)', 'now', missed('while the reader has not seen the new entry')],
     ['trusts-its-own-list', 'readers.flatMap(each => each.readsFrom)', '[]', missed('from a new writer that lacks the replica')],
     ['trusts-its-own-bound', 'readers.map(each => each.boundMs)', '[]', missed('from a new writer with a smaller bound')],
   ]),
-  ...mutantsOf('src/core/commit-wait/in-sync.ts', [
+  ...mutantsOf('src/modes/commit-wait/in-sync.ts', [
     ['skips-without-a-proof', '? LEASE_MS : GRACE_MS', '? LEASE_MS : LEASE_MS', UNNOTICED],
     [
       'unproven-keeps-its-bound',
@@ -48,7 +48,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       missed('from a writer with the servers ac, when no process can publish its entry'),
     ],
   ]),
-  ...mutantsOf('src/core/commit-wait/awaited-replicas.ts', [
+  ...mutantsOf('src/modes/commit-wait/awaited-replicas.ts', [
     [
       'skips-an-unknown-replica',
       'nodes.some(node => this.#choice.keyOf(node) === key && holds(node))',
@@ -56,15 +56,15 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       ['test/core/in-sync.test.ts', 'a process that has never seen a replica pays the bound alone if it does not list it'],
     ],
   ]),
-  ...mutantsOf('src/core/commit-wait/read-lease.ts', [
+  ...mutantsOf('src/modes/commit-wait/read-lease.ts', [
     ['leases-never-end', 'isWithin(LEASE_MS, this.#renewed, now)', 'true', missed('by a reader that cannot look')],
     ['renews-a-lapsed-lease', 'this.at(now)', 'this.#admission', missed('when an entry has come and gone between two looks')],
     ['admits-without-grace', 'now.at + GRACE_MS * (1 + CLOCK_MARGIN)', 'now.at', UNNOTICED],
   ]),
-  ...mutantsOf('src/core/commit-wait/commit-wait.ts', [
+  ...mutantsOf('src/modes/commit-wait/commit-wait.ts', [
     ['commit-wait-without-a-margin', ' * (1 + CLOCK_MARGIN)', '', missed('from a writer with a faster clock')],
   ]),
-  ...mutantsOf('src/core/commit-wait/recent-fences.ts', [
+  ...mutantsOf('src/modes/commit-wait/recent-fences.ts', [
     [
       'old-positions-count',
       'if (admission !== this.#admission) this.#samples = []',

@@ -18,13 +18,13 @@ export const KEY_CLIENT_MUTANTS: readonly SourceMutant[] = [
       rule('with monotonic reads, no later read is older than the lookup'),
     ],
   ]),
-  ...mutantsOf('src/core/session/session-store.ts', [
+  ...mutantsOf('src/modes/sessions/session/session-store.ts', [
     [
       'late-lookup-raises-entry',
       'ToStore = position === undefined',
       'ToStore = true',
       [
-        'src/core/session/session.test.ts',
+        'src/modes/sessions/session/session.test.ts',
         'with a token store a lookup that is late leaves the stored position as it is, and so does the next one, which is skipped',
       ],
     ],

@@ -8,11 +8,11 @@ const SWITCH = 'a change of user'
 const LOGOUT = rule('a logout that wrote leaves a browser a floor, and nothing of its user')
 
 export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/session/client-tokens.ts', [
+  ...mutantsOf('src/modes/sessions/session/client-tokens.ts', [
     ['other-user-ignored', 'brought.otherUsersBefore', 'undefined', seesRow(SWITCH)],
     ['identify-drops-write', 'left.otherUsersBefore', 'undefined', seesRow(SWITCH, 'a browser that is identified later')],
   ]),
-  ...mutantsOf('src/core/session/other-user-floor.ts', [
+  ...mutantsOf('src/modes/sessions/session/other-user-floor.ts', [
     ['other-user-floor-moves', 'issuedBefore(content.issuedAt, seenAt)', 'Infinity', seesRow(SWITCH)],
     [
       'other-user-floor-stays',
@@ -22,7 +22,7 @@ export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
     ],
     ['other-user-writes-late', 'content.history.lateUntil ?? 0', '0', ofOther('covers the late writes that it announces')],
   ]),
-  ...mutantsOf('src/core/session/floors.ts', [
+  ...mutantsOf('src/modes/sessions/session/floors.ts', [
     ['other-user-needs-primary', 'this.#hasOtherUsers = true', '', rule(`after ${SWITCH}, a page leaves a silent primary`)],
   ]),
   ...mutantsOf('src/http/response/response-tokens.ts', [
@@ -35,7 +35,7 @@ export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
       rule('a GET with latest whose redirect is for shared caches sets no cookie'),
     ],
   ]),
-  ...mutantsOf('src/core/session/session.ts', [
+  ...mutantsOf('src/modes/sessions/session/session.ts', [
     ['latest-get-forgets-read', '&& this.#isLatestRequested', '&& false', seesRow('the redirect of a GET with latest')],
     ['precaution-sets-floor', '&& this.#isLatestRequested', '', rule('a GET that is latest only as a precaution sets no cookie')],
   ]),

@@ -3,7 +3,7 @@ import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const full = (name: string) => ['test/core/full-primary.test.ts', name] as const
 const moved = (name: string) =>
-  ['src/core/read/request-order.test.ts', `after one read of the read pool has moved to the primary, ${name}`] as const
+  ['src/modes/order/request-order.test.ts', `after one read of the read pool has moved to the primary, ${name}`] as const
 const costly = (name: string) => ['test/core/costly-reads.test.ts', name] as const
 const estimate = (name: string) => ['src/core/routing/read-cost.test.ts', name] as const
 const DEAD_REPLICA = [
@@ -54,7 +54,7 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       full("an ORM's readers share one line, although each read names its own pool"),
     ],
   ]),
-  ...mutantsOf('src/core/read/request-order.ts', [
+  ...mutantsOf('src/modes/order/request-order.ts', [
     [
       'jobs-never-return',
       'this.#longWaitMs(replica)',

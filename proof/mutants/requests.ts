@@ -14,10 +14,10 @@ const ANY_ORDER = bound('no order of requests, responses and expiry loses a writ
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
 const busyPage = (name: string) =>
-  ['src/core/read/request-order.test.ts', `under steady writes, with the first read on the primary, ${name}`] as const
+  ['src/modes/order/request-order.test.ts', `under steady writes, with the first read on the primary, ${name}`] as const
 
 export const REQUEST_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/read/request-order.ts', [
+  ...mutantsOf('src/modes/order/request-order.ts', [
     [
       'long-page-stays',
       '(run > SHORT_PAGE_READS',
@@ -101,7 +101,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       ['test/http/caches.test.ts', 'a stale response to a read with "s-maxage=60" gets "s-maxage=60"'],
     ],
   ]),
-  ...mutantsOf('src/core/session/redirect-floor.ts', [
+  ...mutantsOf('src/modes/sessions/session/redirect-floor.ts', [
     [
       'redirect-trusts-clock',
       'issuedAt + MAX_CLOCK_SKEW_MS',
@@ -116,7 +116,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       redirect('the token of a redirect ends when the replicas have the row, and not by its age'),
     ],
   ]),
-  ...mutantsOf('src/core/session/accept-tokens.ts', [
+  ...mutantsOf('src/modes/sessions/session/accept-tokens.ts', [
     [
       'redirect-is-write',
       'carried.isOfRedirect === true',
@@ -130,7 +130,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       redirect('with regions, a browser sees the row in another region, and returns to a replica'),
     ],
   ]),
-  ...mutantsOf('src/core/session/request-needs.ts', [
+  ...mutantsOf('src/modes/sessions/session/request-needs.ts', [
     [
       'post-reads-old',
       'request.mayWrite &&',
@@ -156,7 +156,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ],
     ['inner-request-alone', 'this.session.nestIn(outer)', 'void 0', INNER],
   ]),
-  ...mutantsOf('src/core/session/session.ts', [
+  ...mutantsOf('src/modes/sessions/session/session.ts', [
     [
       'inner-write-hidden',
       'listener(isWrite)',

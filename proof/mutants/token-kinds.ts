@@ -9,7 +9,7 @@ const twoTeams = (guarantee: string, name: string) =>
 const QUIET = 'reads the quiet team from a replica, after opening quiet first'
 
 export const TOKEN_KIND_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/session/client-tokens.ts', [
+  ...mutantsOf('src/modes/sessions/session/client-tokens.ts', [
     [
       'job-takes-floor-for-write',
       '!floors.leavesSilentPrimary',
@@ -30,10 +30,10 @@ export const TOKEN_KIND_MUTANTS: readonly SourceMutant[] = [
       nextPage("a client of one user keeps another device's write in its token, for routes that name no user"),
     ],
   ]),
-  ...mutantsOf('src/core/session/other-user-floor.ts', [
+  ...mutantsOf('src/modes/sessions/session/other-user-floor.ts', [
     ['reads-set-floor', '{ ...history, reads: Position.zero }', 'history', twoTeams('monotonic-reads', QUIET)],
   ]),
-  ...mutantsOf('src/core/session/session-store.ts', [
+  ...mutantsOf('src/modes/sessions/session/session-store.ts', [
     [
       'lookup-hides-own-write',
       'this.#written.isZero && this.#merged === undefined',
@@ -41,7 +41,7 @@ export const TOKEN_KIND_MUTANTS: readonly SourceMutant[] = [
       twoTeams('read-your-writes', 'still sees her own write as the other team'),
     ],
   ]),
-  ...mutantsOf('src/core/session/session.ts', [
+  ...mutantsOf('src/modes/sessions/session/session.ts', [
     [
       'merge-stores-nothing',
       '!this.clientTokens.isOwn(token, merged)',
@@ -55,7 +55,7 @@ export const TOKEN_KIND_MUTANTS: readonly SourceMutant[] = [
       merged("nothing is stored for the client's own token"),
     ],
   ]),
-  ...mutantsOf('src/core/session/store-merged.ts', [
+  ...mutantsOf('src/modes/sessions/session/store-merged.ts', [
     [
       'old-token-begins-entry',
       'needsPrimary ? await latestPosition()',

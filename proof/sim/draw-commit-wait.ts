@@ -3,7 +3,7 @@
  * episodes that aim at the rules of commit wait. Each ends with a write, and a read by any router as soon as that is answered.
  */
 
-import { CLOCK_MARGIN } from '../../src/core/commit-wait/entry.ts'
+import { CLOCK_MARGIN } from '../../src/modes/commit-wait/entry.ts'
 import { drawInSyncFaults, IN_SYNC_MS } from './draw-in-sync.ts'
 import { drawSchedule } from './draw-schedule.ts'
 import { REPLICA_FIRST } from './final-reads.ts'

@@ -4,7 +4,7 @@ import type { Death, Fault, FaultStep, Target, World } from './schedule.ts'
 
 /**
  * The most new histories in one seed. A token has room for four histories. With more, it tells of a possible loss, whatever the
- * failovers have kept. `src/core/token/overflow.test.ts` covers that.
+ * failovers have kept. `src/modes/sessions/token/overflow.test.ts` covers that.
  */
 const MAX_NEW_HISTORIES = 3
 

@@ -1,5 +1,5 @@
 /** Draws faults that outlast a lease, so that replicas leave the in-sync set and return. They overlap, and hit routers one by one. */
-import { LEASE_MS } from '../../src/core/commit-wait/entry.ts'
+import { LEASE_MS } from '../../src/modes/commit-wait/entry.ts'
 import type { Random } from './random.ts'
 import type { Fault, Step, World } from './schedule.ts'
 

@@ -1,5 +1,5 @@
 /** Draws a token store like Redis: single processes lose their connection to it, and cannot report that to the store. */
-import { MARK_MS } from '../../src/core/store/store-mark.ts'
+import { MARK_MS } from '../../src/modes/sessions/store/store-mark.ts'
 import { atOnce, plain } from './draw-situations.ts'
 import { REPLICA_FIRST } from './final-reads.ts'
 import { Random } from './random.ts'

@@ -1,5 +1,5 @@
 /** Watches the values that enter the shared cache, for the rule `fills-stay-behind`. */
-import type { CacheStore } from '../../src/core/cache/cache-store.ts'
+import type { CacheStore } from '../../src/modes/caches/cache-store.ts'
 import type { ReadValue, WrittenValue } from '../../src/testing/history/record.ts'
 import type { Facts } from './excuses.ts'
 import type { Violations } from './own-rules.ts'

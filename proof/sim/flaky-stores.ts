@@ -1,8 +1,8 @@
 /** Stores for all routers that fail on command: with an error, by never answering, or by being slow. */
 
-import { type CacheStore, memoryCacheStore } from '../../src/core/cache/cache-store.ts'
 import type { Position } from '../../src/core/position/position.ts'
-import type { TokenStore } from '../../src/core/store/token-store.ts'
+import { type CacheStore, memoryCacheStore } from '../../src/modes/caches/cache-store.ts'
+import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
 
 export type Trouble = 'fails' | 'hangs' | 'slow'
 

@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { Events } from '../../src/core/events/events.ts'
-import { UNRECORDED } from '../../src/core/store/mark-writer.ts'
+import { UNRECORDED } from '../../src/modes/sessions/store/mark-writer.ts'
 import type { SimWorld } from './sim-world.ts'
 
 const NAMES = new Map<string, Map<string, string>>()

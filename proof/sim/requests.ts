@@ -4,9 +4,9 @@
  */
 
 import type { Position } from '../../src/core/position/position.ts'
-import { allWrites, type Guarantee, isTokenless } from '../../src/core/token/history.ts'
 import { isMark, listItems, TOKEN_HEADER } from '../../src/http/protocol/carrier.ts'
 import type { HeaderReader } from '../../src/http/protocol/headers.ts'
+import { allWrites, type Guarantee, isTokenless } from '../../src/modes/sessions/token/history.ts'
 import { act, type Overlooked } from './actions.ts'
 import type { AppSession } from './app-session.ts'
 import { copiesOf } from './copies.ts'

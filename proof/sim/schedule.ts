@@ -4,7 +4,7 @@
  */
 
 import type { PresetName } from '../../src/core/routing/presets.ts'
-import type { Guarantee } from '../../src/core/token/history.ts'
+import type { Guarantee } from '../../src/modes/sessions/token/history.ts'
 import type { NumberingOptions } from '../simulated/numbered-server.ts'
 
 export interface Schedule {

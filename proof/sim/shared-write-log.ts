@@ -1,7 +1,7 @@
 /** The record of a world's shared writes, against which `shared-writes.ts` checks its rules. */
 import type { Position } from '../../src/core/position/position.ts'
-import { keyOfObject } from '../../src/core/store/shared-writes.ts'
-import type { TokenStore } from '../../src/core/store/token-store.ts'
+import { keyOfObject } from '../../src/modes/sessions/store/shared-writes.ts'
+import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
 
 /** Users who only read. Each key is also the name of an object. */
 export const MATES = ['mate-1', 'mate-2']

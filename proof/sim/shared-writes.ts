@@ -1,6 +1,7 @@
 /** Writes that are shared with other users, their readers, and the two rules for those. */
-import { keyOfObject } from '../../src/core/store/shared-writes.ts'
+
 import { TidemarkError } from '../../src/core/support/errors.ts'
+import { keyOfObject } from '../../src/modes/sessions/store/shared-writes.ts'
 import type { SimulatedDatabase } from '../simulated/simulated-database.ts'
 import type { SimulatedSession } from '../simulated/simulated-session.ts'
 import { LONGEST_MS, noteOutcome, valuesOf, writtenOf } from './actions.ts'

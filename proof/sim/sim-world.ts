@@ -2,8 +2,8 @@
 
 import { Position } from '../../src/core/position/position.ts'
 import { lineageOf } from '../../src/core/position/timeline.ts'
-import { memoryTokenStore } from '../../src/core/store/token-store.ts'
 import { TOKEN_HEADER } from '../../src/http/protocol/carrier.ts'
+import { memoryTokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import type { GaugeRecord, WrittenValue } from '../../src/testing/history/record.ts'
 import { SimulatedCluster } from '../simulated/cluster.ts'
 import { incarnationOf } from '../simulated/position-answers.ts'

@@ -1,7 +1,7 @@
-/** A simulated process's statements on the mark of `core/store/store-mark.ts`. */
+/** A simulated process's statements on the mark of `modes/sessions/store/store-mark.ts`. */
 import type { Database } from '../../src/core/database/database.ts'
 import { NoPrimaryError } from '../../src/core/execution/errors.ts'
-import type { MarkRow } from '../../src/core/store/store-mark.ts'
+import type { MarkRow } from '../../src/modes/sessions/store/store-mark.ts'
 import type { SimulatedLease } from './connection-pool.ts'
 import type { MarkAction } from './mark-table.ts'
 import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.ts'

@@ -1,6 +1,6 @@
-/** A simulated server's table for the mark of `core/store/store-mark.ts`. */
+/** A simulated server's table for the mark of `modes/sessions/store/store-mark.ts`. */
 import type { Position } from '../../src/core/position/position.ts'
-import { MARK_MS, type Mark } from '../../src/core/store/store-mark.ts'
+import { MARK_MS, type Mark } from '../../src/modes/sessions/store/store-mark.ts'
 
 export type MarkAction =
   | { readonly name: 'read' }

@@ -43,7 +43,8 @@ export function classSection({ name, symbol }, exported) {
 }
 
 function shownMembers(symbol, members) {
-  const isCore = symbol.declarations[0].getSourceFile().fileName.startsWith(`${ROOT}src/core/`)
+  const { fileName } = symbol.declarations[0].getSourceFile()
+  const isCore = fileName.startsWith(`${ROOT}src/core/`) || fileName.startsWith(`${ROOT}src/modes/`)
   const names = isCore && symbol.valueDeclaration !== undefined ? ENGINE_MEMBERS[symbol.name] : undefined
   if (names === undefined) return members
 

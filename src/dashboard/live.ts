@@ -2,7 +2,6 @@
 
 import type { LowOffloadNotice } from '../core/database/low-offload.ts'
 import type { Observed, ObservedNode } from '../core/database/observed.ts'
-import type { DryRunResult } from '../core/dry-run/dry-run-result.ts'
 import { type Events, listen } from '../core/events/events.ts'
 import { describeLoss } from '../core/events/failover-loss.ts'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.ts'
@@ -11,6 +10,7 @@ import { reasonsByTime } from '../core/events/read-time.ts'
 import type { Counts, Stats } from '../core/events/stats.ts'
 import { readablePosition } from '../core/position/readable-position.ts'
 import type { Clock, Timer } from '../core/support/clock.ts'
+import type { DryRunResult } from '../modes/dry-run/dry-run-result.ts'
 import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.ts'
 
 /** The charts' values at one moment. `null`: not known. */

@@ -3,10 +3,10 @@
  * each other. Between scrapes they cost nothing.
  */
 
-import { OUT_OF_SYNC_REASONS } from '../core/commit-wait/out-of-sync.ts'
 import type { Observed, ObservedNode } from '../core/database/observed.ts'
 import type { Stats } from '../core/events/stats.ts'
-import type { RegionLag } from '../core/regions/region-lag.ts'
+import { OUT_OF_SYNC_REASONS } from '../modes/commit-wait/out-of-sync.ts'
+import type { RegionLag } from '../modes/regions/region-lag.ts'
 
 /** The state of a database at one moment. */
 export interface Snapshot {

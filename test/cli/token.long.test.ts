@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.ts'
 import { systemClock } from '../../src/core/support/clock.ts'
-import { TokenCodec } from '../../src/core/token/codec.ts'
-import { EMPTY_HISTORY } from '../../src/core/token/history.ts'
+import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
+import { EMPTY_HISTORY } from '../../src/modes/sessions/token/history.ts'
 import { CompiledCli } from './compiled-cli.ts'
 
 const SECRET = 'a secret of at least 16 bytes'

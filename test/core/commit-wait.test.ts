@@ -5,10 +5,10 @@ import type { SimulatedSession } from '../../proof/simulated/simulated-session.t
 import { primary } from '../../src/core/routing/primary.ts'
 import { replica } from '../../src/core/routing/replica.ts'
 import { COMMITTED } from '../../src/core/routing/write-policy.ts'
-import { memoryTokenStore } from '../../src/core/store/token-store.ts'
-import { TokenCodec } from '../../src/core/token/codec.ts'
-import { UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
 import { tokenExchange } from '../../src/http/exchange.ts'
+import { memoryTokenStore } from '../../src/modes/sessions/store/token-store.ts'
+import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
+import { UNCERTAIN_HISTORY } from '../../src/modes/sessions/token/history.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 import { inside } from '../support/inside.ts'
 

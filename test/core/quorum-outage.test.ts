@@ -1,11 +1,11 @@
-/** Quorum reads while the primary is down. `core/read/quorum-position.ts` has the argument. */
+/** Quorum reads while the primary is down. `modes/quorum/quorum-position.ts` has the argument. */
 import { describe, expect, test } from 'vitest'
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
-import { quorum } from '../../src/core/routing/quorum.ts'
 import { replica } from '../../src/core/routing/replica.ts'
 import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import { quorum } from '../../src/modes/quorum/quorum.ts'
 import { readInHalves, simulatedWorld } from '../engines/simulated-world.ts'
 
 const IDLE_MS = 30_000

@@ -1,6 +1,6 @@
 /** Both regions answer, but the replication between them has stopped. */
 import { expect, test } from 'vitest'
-import type { SessionOptions } from '../../src/core/session/session.ts'
+import type { SessionOptions } from '../../src/modes/sessions/session/session.ts'
 import { twoRegions } from '../engines/simulated-regions.ts'
 
 const ANN = { user: 'ann' }

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
-import { memoryCacheStore } from '../../src/core/cache/cache-store.ts'
-import { fencedCache } from '../../src/core/cache/fenced-cache.ts'
-import { memoryTokenStore } from '../../src/core/store/token-store.ts'
+import { memoryCacheStore } from '../../src/modes/caches/cache-store.ts'
+import { fencedCache } from '../../src/modes/caches/fenced-cache.ts'
+import { memoryTokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import { simulatedRegions, twoRegions } from '../engines/simulated-regions.ts'
 
 const ANN = { user: 'ann' }

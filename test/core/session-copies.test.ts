@@ -8,10 +8,10 @@ import { describe, expect, test } from 'vitest'
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
-import { MARK_MS } from '../../src/core/store/store-mark.ts'
-import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.ts'
-import { UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
 import { redirectToken } from '../../src/http/response/redirect-token.ts'
+import { MARK_MS } from '../../src/modes/sessions/store/store-mark.ts'
+import { memoryTokenStore, type TokenStore } from '../../src/modes/sessions/store/token-store.ts'
+import { UNCERTAIN_HISTORY } from '../../src/modes/sessions/token/history.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const ANN = { user: 'ann' }

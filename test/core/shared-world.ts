@@ -3,7 +3,7 @@
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
-import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.ts'
+import { memoryTokenStore, type TokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 
 export const DOC = { objects: ['doc'] }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { keyOfObject, OBJECT_KEYS } from '../../src/core/store/shared-writes.ts'
-import { memoryTokenStore } from '../../src/core/store/token-store.ts'
 import { ConfigurationError } from '../../src/index.ts'
+import { keyOfObject, OBJECT_KEYS } from '../../src/modes/sessions/store/shared-writes.ts'
+import { memoryTokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import { DOC, sharedWorld } from './shared-world.ts'
 
 const SEEN = { value: 'new', guarantee: 'read-your-writes', possiblyLost: false }

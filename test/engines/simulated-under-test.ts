@@ -7,7 +7,7 @@ import type { SimulatedNode, SimulatedNodeSpec } from '../../proof/simulated/sim
 import { readKeys, writeValues } from '../../proof/simulated/simulated-session.ts'
 import { Simulation } from '../../proof/simulated/simulation.ts'
 import type { Executor } from '../../src/core/database/executor.ts'
-import type { Session } from '../../src/core/session/session.ts'
+import type { Session } from '../../src/modes/sessions/session/session.ts'
 import type { ContractClient, ContractCluster, EngineUnderTest } from '../../src/testing/index.ts'
 
 const FROM = 'router'

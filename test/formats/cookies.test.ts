@@ -1,8 +1,8 @@
 /** Browsers keep cookies for 400 days. These jars were filled by the named commits. */
 import { describe, expect, test } from 'vitest'
 import { systemClock } from '../../src/core/support/clock.ts'
-import type { History } from '../../src/core/token/history.ts'
 import { tokenExchange } from '../../src/http/exchange.ts'
+import type { History } from '../../src/modes/sessions/token/history.ts'
 import { TestDatabase } from '../http/fixtures.ts'
 import { at, ISSUED_AT, SECRET, stored } from './stored.ts'
 

@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest'
 import { MAX_OFFSET, Position } from '../../src/core/position/position.ts'
 import { systemClock } from '../../src/core/support/clock.ts'
-import { TokenCodec } from '../../src/core/token/codec.ts'
-import { EMPTY_HISTORY, type History } from '../../src/core/token/history.ts'
+import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
+import { EMPTY_HISTORY, type History } from '../../src/modes/sessions/token/history.ts'
 import { at, ISSUED_AT, SECRET } from './stored.ts'
 
 const TEN_YEARS_MS = 10 * 365 * 86_400_000

@@ -10,12 +10,12 @@ import { Hono } from 'hono'
 import Koa from 'koa'
 import { afterEach, describe, expect, test } from 'vitest'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
-import { UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
 import * as onExpress from '../../src/http/express.ts'
 import * as onFastify from '../../src/http/fastify.ts'
 import * as onHono from '../../src/http/hono.ts'
 import * as onKoa from '../../src/http/koa.ts'
 import * as onNode from '../../src/http/node.ts'
+import { UNCERTAIN_HISTORY } from '../../src/modes/sessions/token/history.ts'
 import { cookieOf, send, TestDatabase } from './fixtures.ts'
 
 const servers: Server[] = []

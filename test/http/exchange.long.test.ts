@@ -4,11 +4,11 @@ import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.ts'
 import { systemClock } from '../../src/core/support/clock.ts'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
-import { TokenCodec } from '../../src/core/token/codec.ts'
-import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../../src/core/token/history.ts'
 import { TokenSet } from '../../src/http/client/token-set.ts'
 import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.ts'
 import { MAX_TOKENS } from '../../src/http/protocol/carrier.ts'
+import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
+import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../../src/modes/sessions/token/history.ts'
 import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './fixtures.ts'
 
 const at = (offset: number, timeline = '7000000000000000001/1') => Position.at(timeline, BigInt(offset))

@@ -6,11 +6,11 @@ import { dirname, resolve } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.ts'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
-import { EMPTY_HISTORY } from '../../src/core/token/history.ts'
 import { TokenSet, type TokenStorage } from '../../src/http/client/token-set.ts'
 import { withConsistency } from '../../src/http/fetch.ts'
 import { readYourWrites } from '../../src/http/node.ts'
 import { MAX_TOKENS } from '../../src/http/protocol/carrier.ts'
+import { EMPTY_HISTORY } from '../../src/modes/sessions/token/history.ts'
 import { type Described, TestDatabase } from './fixtures.ts'
 
 const closing: (() => void)[] = []

@@ -1,8 +1,8 @@
 /** What every adapter must do, on the wire: each framework's own server, real sockets, raw headers. */
 import { request } from 'node:http'
 import { afterEach, describe, expect, test } from 'vitest'
-import { memoryTokenStore } from '../../src/core/store/token-store.ts'
 import type { ExchangeOptions } from '../../src/http/exchange.ts'
+import { memoryTokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import { until } from '../support/until.ts'
 import type { RunningApp } from './apps/app.ts'
 import { APPS } from './apps/index.ts'

@@ -4,8 +4,8 @@ import type { AddressInfo } from 'node:net'
 import express from 'express'
 import login from 'express-session'
 import { expect, onTestFinished, test } from 'vitest'
-import { waitsWith } from '../../src/core/commit-wait/commit-wait.ts'
 import { readYourWrites } from '../../src/http/express.ts'
+import { waitsWith } from '../../src/modes/commit-wait/commit-wait.ts'
 import { TestDatabase } from './fixtures.ts'
 
 async function start(options: Partial<login.SessionOptions> = {}) {

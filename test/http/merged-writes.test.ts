@@ -1,6 +1,6 @@
 /** With a token store, the writes of a merged token reach the user's other requests, also those that bring no token. */
 import { describe, expect, test, vi } from 'vitest'
-import { memoryTokenStore, withoutMark } from '../../src/core/store/token-store.ts'
+import { memoryTokenStore, withoutMark } from '../../src/modes/sessions/store/token-store.ts'
 import { findOrder, newShop } from './shop.ts'
 
 async function shopOfAnn(client = {}) {

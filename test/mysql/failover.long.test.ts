@@ -1,8 +1,8 @@
 /** What happens when servers change their roles, or number their commits in an unusual way. */
 import mysql from 'mysql2/promise'
 import { expect, onTestFinished, test } from 'vitest'
-import type { TokenStore } from '../../src/core/store/token-store.ts'
 import { mysqlTokenStore, type Tidemark } from '../../src/engines/mysql/index.ts'
+import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import { type Cluster, type StartMysqlClusterOptions, startMysqlCluster } from '../../src/testing/index.ts'
 import { portOf, until, withPort } from '../support/database.ts'
 import { describeEachFlavor, describeFlavor } from '../support/mysql-flavors.ts'

@@ -1,7 +1,7 @@
 /** What every cache store promises (`CacheStore`), as tests. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { CacheStore } from '../../src/core/cache/cache-store.ts'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
+import type { CacheStore } from '../../src/modes/caches/cache-store.ts'
 import { until } from '../support/database.ts'
 
 export interface CacheStoreKind {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { memoryCacheStore } from '../../src/core/cache/cache-store.ts'
-import { memoryTokenStore } from '../../src/core/store/token-store.ts'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
+import { memoryCacheStore } from '../../src/modes/caches/cache-store.ts'
+import { memoryTokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import { describeCacheStore } from './cache-store-contract.ts'
 import { describeTokenStore } from './token-store-contract.ts'
 

@@ -2,7 +2,7 @@
 import * as fc from 'fast-check'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.ts'
-import type { TokenStore } from '../../src/core/store/token-store.ts'
+import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
 
 export interface StoreOptions {
   readonly maxUsers?: number

@@ -1,8 +1,9 @@
 /** Lets a test reach the members that the public interfaces leave out. */
-import type { Session as PublicSession } from '../../src/core/session/public-session.ts'
-import type { Session } from '../../src/core/session/session.ts'
+
 import type { TidemarkImpl } from '../../src/engines/postgres/database.ts'
 import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import type { Session as PublicSession } from '../../src/modes/sessions/session/public-session.ts'
+import type { Session } from '../../src/modes/sessions/session/session.ts'
 import type { AdapterDatabase } from '../../src/orm/attach/contract/orm-engine.ts'
 
 export function inside(db: Tidemark): TidemarkImpl

@@ -1,11 +1,11 @@
 /** The part of a database behind `withOptions()`, without servers. */
 import { OperatorLog } from '../../src/core/events/operator-log.ts'
-import { Session } from '../../src/core/session/session.ts'
 import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
-import { TokenCodec } from '../../src/core/token/codec.ts'
 import { OptionsCalls } from '../../src/engines/sql/options/options-calls.ts'
 import type { RoutingOptions } from '../../src/engines/sql/options/routing-options.ts'
 import { COMMITTED, primary, replica } from '../../src/index.ts'
+import { Session } from '../../src/modes/sessions/session/session.ts'
+import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
 import { newCluster, SECRET } from '../core/fixtures.ts'
 
 export function newOptionsCalls({ ladder = [replica(), primary()], writePolicy = COMMITTED, replacesPrimary = false } = {}) {

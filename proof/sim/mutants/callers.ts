@@ -7,12 +7,12 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
-    file: 'src/core/read/read-order.js',
+    file: 'src/modes/order/read-order.js',
     find: 'this.#callers.allows(ofCaller, source)',
     replace: 'true',
   }),
   mutant('trusts-an-earlier-position', 'a position from before an answer counts as including that answer', {
-    file: 'src/core/commit-wait/callers.js',
+    file: 'src/modes/order/callers.js',
     find: 'this.#queries.upcoming',
     replace: '{ position: this.#queries.known }',
   }),
@@ -20,7 +20,7 @@ export const CALLER_MUTANTS: readonly Mutant[] = [
     name: 'request-goes-back',
     breaks: 'with sessions, a request may use any server that satisfies the fence',
     edits: [
-      { file: 'src/core/read/request-order.js', find: 'beginRead(bookmark, isBound)', replace: 'beginRead(bookmark, false)' },
+      { file: 'src/modes/order/request-order.js', find: 'beginRead(bookmark, isBound)', replace: 'beginRead(bookmark, false)' },
     ],
     focus: { pages: true },
   },

@@ -1,8 +1,8 @@
 /** Mutants of commit wait. */
 import type { Edit, Mutant } from './mutant.ts'
 
-const WRITER = 'src/core/commit-wait/commit-wait.js'
-const READER = 'src/core/commit-wait/recent-fences.js'
+const WRITER = 'src/modes/commit-wait/commit-wait.js'
+const READER = 'src/modes/commit-wait/recent-fences.js'
 const TRANSACTION = 'src/core/transaction/transaction.js'
 const WAITS = 'this.onPrimary && record.mustWait'
 
@@ -51,7 +51,7 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
     replace: '',
   }),
   mutant('skips-unreachable-replicas', 'a writer does not wait for a replica that it cannot reach', {
-    file: 'src/core/commit-wait/awaited-replicas.js',
+    file: 'src/modes/commit-wait/awaited-replicas.js',
     find: '#everyAwaited(holds) {',
     replace: '#everyAwaited(given) { const holds = node => !node.usable || given(node);',
   }),

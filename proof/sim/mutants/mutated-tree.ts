@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { Edit, Mutant } from './mutant.ts'
 
 /** The parts of the tree that the simulator loads. */
-const LOADED = ['src/core', 'src/http', 'proof/simulated', 'src/testing/history', 'proof/sim'] as const
+const LOADED = ['src/core', 'src/modes', 'src/http', 'proof/simulated', 'src/testing/history', 'proof/sim'] as const
 
 /** Applies a change. Throws unless the text to replace occurs exactly once. */
 export function patched(source: string, { file, find, replace }: Edit, name: string): string {

@@ -141,12 +141,12 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'quorums always count the nodes of the start, even after servers have joined or left',
     edits: [
       {
-        file: 'src/core/routing/quorum.js',
+        file: 'src/modes/quorum/quorum.js',
         find: 'return having.length >= sizeOf(cluster.nodes.length);',
         replace: 'return having.length >= sizeOf((cluster.first ??= cluster.nodes.length));',
       },
       {
-        file: 'src/core/routing/quorum.js',
+        file: 'src/modes/quorum/quorum.js',
         find: 'const nodeCount = cluster.nodes.length;\n            const readSize',
         replace: 'const nodeCount = (cluster.first ??= cluster.nodes.length);\n            const readSize',
       },
@@ -158,7 +158,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a quorum reads from the first node that answers, not from the freshest',
     edits: [
       {
-        file: 'src/core/read/gather.js',
+        file: 'src/modes/quorum/gather.js',
         find: 'answer.position.compare(best.position)',
         replace: "'before'",
       },
@@ -168,7 +168,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
   {
     name: 'quorum-assumes-the-timeline',
     breaks: 'a standby without a WAL receiver counts on the timeline where it was last seen',
-    edits: [{ file: 'src/core/read/quorum-position.js', find: 'newest !== followed', replace: 'false' }],
+    edits: [{ file: 'src/modes/quorum/quorum-position.js', find: 'newest !== followed', replace: 'false' }],
     focus: { faults: ['unseen-failover'] },
   },
   {
@@ -176,7 +176,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a quorum compares only the GTIDs of the primary that this process knows',
     edits: [
       {
-        file: 'src/core/read/quorum-position.js',
+        file: 'src/modes/quorum/quorum-position.js',
         find: 'cluster.numbering.appliedFromOthers(seen.executed)',
         replace: 'Position.zero',
       },
@@ -188,7 +188,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a write is acknowledged by a quorum that is one node short',
     edits: [
       {
-        file: 'src/core/routing/quorum.js',
+        file: 'src/modes/quorum/quorum.js',
         find: 'return having.length >= sizeOf(cluster.nodes.length);',
         replace: 'return having.length >= sizeOf(cluster.nodes.length) - 1;',
       },

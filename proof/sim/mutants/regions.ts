@@ -18,7 +18,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'after a failover, the first row of the new history is written after its first writes',
     edits: [
       {
-        file: 'src/core/regions/own-log.js',
+        file: 'src/modes/regions/own-log.js',
         find: 'let begun = this.#begun.get(timeline);',
         replace:
           'this.#open.add(timeline);\n        this.#clock.setTimer(() => void this.#begin(timeline), 100, { keepAlive: true });\n        return undefined;\n        let begun;',
@@ -31,7 +31,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'a replica serves what has arrived on the primary, although the replica does not have it yet',
     edits: [
       {
-        file: 'src/core/session/causal-history.js',
+        file: 'src/modes/sessions/session/causal-history.js',
         find: 'joinHistories(own, { ...EMPTY_HISTORY, writes: here })',
         replace: 'own',
       },
@@ -42,8 +42,8 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     name: 'arrivals-kept-over-a-failover',
     breaks: 'what has arrived in a region counts as arrived after a failover there',
     edits: [
-      { file: 'src/core/regions/arrivals.js', find: "here.offsetIn(present ?? '') !== undefined && ", replace: '' },
-      { file: 'src/core/session/causal-history.js', find: 'here.offsetIn(timeline) !== undefined', replace: 'true' },
+      { file: 'src/modes/regions/arrivals.js', find: "here.offsetIn(present ?? '') !== undefined && ", replace: '' },
+      { file: 'src/modes/sessions/session/causal-history.js', find: 'here.offsetIn(timeline) !== undefined', replace: 'true' },
     ],
     focus,
   },
@@ -64,7 +64,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: "a write that did not wait long enough for its user's other writes tells nobody",
     edits: [
       {
-        file: 'src/core/execution/fences.js',
+        file: 'src/modes/sessions/fences/fences.js',
         find: 'session.causal.beforeWrite(hasAll);',
         replace: '',
       },
@@ -76,7 +76,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'a user on a new device counts as one who has written in no other region',
     edits: [
       {
-        file: 'src/core/session/client-tokens.js',
+        file: 'src/modes/sessions/session/client-tokens.js',
         find: 'const isUnsure = uncertain || isOnNewDevice',
         replace: 'const isUnsure = false',
       },
@@ -88,7 +88,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'with monotonic reads, a session need not see what other regions have shown it of third ones',
     edits: [
       {
-        file: 'src/core/regions/regions.js',
+        file: 'src/modes/regions/regions.js',
         find: "(session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))",
         replace: 'false',
       },

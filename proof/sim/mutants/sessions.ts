@@ -7,7 +7,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'after a COMMIT without an answer, the session is not in doubt',
     edits: [
       {
-        file: 'src/core/write/commits.js',
+        file: 'src/modes/commits/commits.js',
         find: 'session.causal.doubt(timeline, acknowledged);',
         replace: '',
       },
@@ -29,7 +29,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a token expires after 200 ms',
     edits: [
       {
-        file: 'src/core/token/codec.js',
+        file: 'src/modes/sessions/token/codec.js',
         find: 'return content;',
         replace:
           'return content.issuedAt < this.#clock.wallNow() - 200 ? { ...content, history: { ...content.history, writes: content.history.reads } } : content;',
@@ -52,7 +52,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a token with a wrong signature is accepted',
     edits: [
       {
-        file: 'src/core/token/codec.js',
+        file: 'src/modes/sessions/token/codec.js',
         find: 'if (!timingSafeEqual(Buffer.from(key.signer.signed(bytes)), Buffer.from(token)))',
         replace: 'if (false)',
       },
@@ -63,7 +63,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a user can present the token of another user',
     edits: [
       {
-        file: 'src/core/token/codec.js',
+        file: 'src/modes/sessions/token/codec.js',
         find: '!timingSafeEqual(bind(key, options.boundTo), content.binding)',
         replace: 'false',
       },
@@ -74,7 +74,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'if the token store fails or does not know a user, the user counts as one without writes',
     edits: [
       {
-        file: 'src/core/session/session-store.js',
+        file: 'src/modes/sessions/session/session-store.js',
         find: 'this.#isUnknownToStore = position === undefined;\n            this.#allowForUnstoredWrites();',
         replace: '',
       },
@@ -84,16 +84,16 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'unknown-user-has-not-written',
     breaks: 'a known user without a token counts as one without writes',
-    edits: [{ file: 'src/core/session/client-tokens.js', find: 'return isCertain ?', replace: 'return true ?' }],
+    edits: [{ file: 'src/modes/sessions/session/client-tokens.js', find: 'return isCertain ?', replace: 'return true ?' }],
     focus: { store: false },
   },
   {
     name: 'fork-forgets-a-floor',
     breaks: "a fork has the positions of its origin, but not the token store's floor",
     edits: [
-      { file: 'src/core/session/floors.js', find: 'fork.#ofStore = this.#ofStore;', replace: '' },
+      { file: 'src/modes/sessions/session/floors.js', find: 'fork.#ofStore = this.#ofStore;', replace: '' },
       {
-        file: 'src/core/session/causal-history.js',
+        file: 'src/modes/sessions/session/causal-history.js',
         find: 'fork.#history = this.#history;',
         replace: 'fork.#history = this.#own;',
       },
@@ -103,7 +103,13 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'merge-forgets-writes',
     breaks: 'a session does not get the positions of a session that it merges',
-    edits: [{ file: 'src/core/session/causal-history.js', find: 'this.#includePositions(other, other.#grewAt);', replace: '' }],
+    edits: [
+      {
+        file: 'src/modes/sessions/session/causal-history.js',
+        find: 'this.#includePositions(other, other.#grewAt);',
+        replace: '',
+      },
+    ],
     focus: { copies: true },
   },
   {
@@ -111,7 +117,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a write is acknowledged before the store has its position',
     edits: [
       {
-        file: 'src/core/write/commits.js',
+        file: 'src/modes/commits/commits.js',
         find: 'return session.wrote(position, scopes, acknowledged && !isPending);',
         replace: 'void session.wrote(position, scopes);\n            return undefined;',
       },
@@ -135,7 +141,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a read also settles doubts that began while it was running',
     edits: [
       {
-        file: 'src/core/session/causal-history.js',
+        file: 'src/modes/sessions/session/causal-history.js',
         find: 'const current = doubts === this.#doubts;',
         replace: 'const current = true;',
       },
@@ -146,21 +152,21 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'settled-by-an-old-position',
     breaks: 'a session in doubt is settled by an old position of the primary, from before the session began',
     edits: [
-      { file: 'src/core/execution/settle-by-primary.js', find: 'monitor.poll(primary)', replace: 'Promise.resolve()' },
-      { file: 'src/core/execution/settle-by-primary.js', find: 'primary.position.locatedAt >= since', replace: 'true' },
+      { file: 'src/modes/sessions/fences/settle-by-primary.js', find: 'monitor.poll(primary)', replace: 'Promise.resolve()' },
+      { file: 'src/modes/sessions/fences/settle-by-primary.js', find: 'primary.position.locatedAt >= since', replace: 'true' },
     ],
   },
   {
     name: 'scope-needs-nothing',
     breaks: 'a read of a scope does not wait for the writes of that scope',
-    edits: [{ file: 'src/core/token/history.js', find: 'needed = needed.join(mark);', replace: 'needed = needed;' }],
+    edits: [{ file: 'src/modes/sessions/token/history.js', find: 'needed = needed.join(mark);', replace: 'needed = needed;' }],
   },
   {
     name: 'unscoped-read-ignores-scopes',
     breaks: 'an unscoped read does not wait for writes with scopes',
     edits: [
       {
-        file: 'src/core/token/history.js',
+        file: 'src/modes/sessions/token/history.js',
         find: 'let needed = scopes === undefined ? allWrites(history) : history.writes;',
         replace: 'let needed = history.writes;',
       },
@@ -170,7 +176,11 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'reads-not-remembered',
     breaks: 'reads do not wait for the positions that the session has read before',
     edits: [
-      { file: 'src/core/session/causal-history.js', find: 'this.join({ ...EMPTY_HISTORY, reads: position });', replace: '' },
+      {
+        file: 'src/modes/sessions/session/causal-history.js',
+        find: 'this.join({ ...EMPTY_HISTORY, reads: position });',
+        replace: '',
+      },
     ],
   },
   {
@@ -178,7 +188,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a value that was read before an invalidation enters the shared cache after it',
     edits: [
       {
-        file: 'src/core/cache/fenced-cache.js',
+        file: 'src/modes/caches/fenced-cache.js',
         find: 'there !== undefined && readAt.includes(there) ?',
         replace: 'true ?',
       },
@@ -187,19 +197,19 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'shared-cache-not-fenced',
     breaks: 'the shared cache serves a value that is older than the session’s writes',
-    edits: [{ file: 'src/core/cache/fenced-cache.js', find: 'positionOf(entry)?.includes(needed)', replace: 'true' }],
+    edits: [{ file: 'src/modes/caches/fenced-cache.js', find: 'positionOf(entry)?.includes(needed)', replace: 'true' }],
   },
   {
     name: 'session-cache-by-key-only',
     breaks: "the session cache ignores the author, so every user gets an author's own values",
     edits: [
       {
-        file: 'src/core/routing/session-cache.js',
+        file: 'src/modes/caches/session-cache.js',
         find: 'return this.#byAuthor.get(author)?.entries.get(key);',
         replace: "return this.#of('').entries.get(key);",
       },
       {
-        file: 'src/core/routing/session-cache.js',
+        file: 'src/modes/caches/session-cache.js',
         find: 'const { entries } = this.#of(author);',
         replace: "const { entries } = this.#of('');",
       },
@@ -209,9 +219,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'session-cache-not-fenced',
     breaks: "the session cache serves a value that is older than the author's last write",
     edits: [
-      { file: 'src/core/read/own-values.js', find: 'shows(entry, needed) && ', replace: '' },
+      { file: 'src/modes/caches/own-values.js', find: 'shows(entry, needed) && ', replace: '' },
       {
-        file: 'src/core/routing/session-cache.js',
+        file: 'src/modes/caches/session-cache.js',
         find: 'if (position === undefined || entry.position.includes(position))',
         replace: 'if (false)',
       },

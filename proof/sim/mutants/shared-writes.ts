@@ -1,9 +1,9 @@
 /** Mutants of `db.shareWrites()` and `session.includeWritesTo()`. */
 import type { Mutant } from './mutant.ts'
 
-const STORE = 'src/core/store/shared-writes.js'
-const FLOOR = 'src/core/session/object-floor.js'
-const PENDING = 'src/core/execution/pending-shares.js'
+const STORE = 'src/modes/sessions/store/shared-writes.js'
+const FLOOR = 'src/modes/sessions/session/object-floor.js'
+const PENDING = 'src/modes/sessions/fences/pending-shares.js'
 
 function mutant(name: string, breaks: string, file: string, find: string, replace: string): Mutant {
   return { name, breaks, edits: [{ file, find, replace }], focus: { sharedWrites: true } }

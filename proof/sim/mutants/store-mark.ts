@@ -1,16 +1,16 @@
-/** Mutants of the four rules in `core/store/store-mark.ts`. */
+/** Mutants of the four rules in `modes/sessions/store/store-mark.ts`. */
 import type { Focus } from '../focus.ts'
 import type { Mutant } from './mutant.ts'
 
-const WRITER = 'src/core/store/mark-writer.js'
-const READER = 'src/core/store/mark-reader.js'
+const WRITER = 'src/modes/sessions/store/mark-writer.js'
+const READER = 'src/modes/sessions/store/mark-reader.js'
 const focus: Focus = { store: true, faults: ['store-cut'] }
 
 export const STORE_MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'unstored-write-sets-no-mark',
     breaks: 'a write that the token store lacks is acknowledged without a mark',
-    edits: [{ file: 'src/core/store/stored-positions.js', find: 'await this.#writer?.cover();', replace: '' }],
+    edits: [{ file: 'src/modes/sessions/store/stored-positions.js', find: 'await this.#writer?.cover();', replace: '' }],
     focus,
   },
   {

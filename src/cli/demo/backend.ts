@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import type { PresetName } from '../../core/routing/presets.ts'
-import { quorum } from '../../core/routing/quorum.ts'
 import type { Dashboard } from '../../dashboard/dashboard.ts'
+import { quorum } from '../../modes/quorum/quorum.ts'
 import type { ToolConfig, ToolDatabase } from '../../verify/engines/tool-engine.ts'
 import { startDashboard } from './demo-dashboard.ts'
 import { type DemoEngine, demoEngine } from './demo-engine.ts'

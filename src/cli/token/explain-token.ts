@@ -1,7 +1,7 @@
 import type { Position, PositionEntry } from '../../core/position/position.ts'
-import { TokenCodec } from '../../core/token/codec.ts'
-import { MAX_TOKEN_LENGTH, readLayout, TokenRejectedError, type TokenRejection } from '../../core/token/layout.ts'
 import { formatLsn } from '../../engines/postgres/server/lsn.ts'
+import { TokenCodec } from '../../modes/sessions/token/codec.ts'
+import { MAX_TOKEN_LENGTH, readLayout, TokenRejectedError, type TokenRejection } from '../../modes/sessions/token/layout.ts'
 
 /** A position in a token. `system`, `timeline` and `lsn` are set only if the position is one of PostgreSQL. */
 export interface TokenPosition {

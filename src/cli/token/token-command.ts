@@ -1,5 +1,5 @@
-import { isUnsignedMarker, withoutStamp } from '../../core/token/cookie-value.ts'
-import { TokenRejectedError } from '../../core/token/layout.ts'
+import { isUnsignedMarker, withoutStamp } from '../../modes/sessions/token/cookie-value.ts'
+import { TokenRejectedError } from '../../modes/sessions/token/layout.ts'
 import { type Command, EXIT, parse } from '../command.ts'
 import { UsageError } from '../errors.ts'
 import { duration } from '../format.ts'

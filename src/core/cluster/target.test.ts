@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, T1 } from '../../../test/core/fixtures.ts'
-import { quorum } from '../routing/quorum.ts'
+import { quorum } from '../../modes/quorum/quorum.ts'
 import { appliedOn, termsOf } from '../routing/write-policy.ts'
 import { VirtualClock } from '../support/virtual-clock.ts'
 import type { Cluster } from './cluster.ts'

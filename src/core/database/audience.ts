@@ -1,6 +1,6 @@
 /** The argument of `db.shareWrites()`. */
-import { SESSION_OPTIONS } from '../session/session-options.ts'
-import { keyOfObject } from '../store/shared-writes.ts'
+import { SESSION_OPTIONS } from '../../modes/sessions/session/session-options.ts'
+import { keyOfObject } from '../../modes/sessions/store/shared-writes.ts'
 import { describeValue } from '../support/describe-value.ts'
 import { ConfigurationError } from '../support/errors.ts'
 import { OBJECT_NAME } from '../support/object-name.ts'

@@ -1,9 +1,9 @@
 /** Connects the entries of commit wait to an engine. */
 
-import { type EntryBoard, entryOf } from '../commit-wait/entry.ts'
-import { InSync } from '../commit-wait/in-sync.ts'
-import { syncLogger } from '../commit-wait/out-of-sync.ts'
-import type { HealthContext } from '../commit-wait/replica-health.ts'
+import { type EntryBoard, entryOf } from '../../modes/commit-wait/entry.ts'
+import { InSync } from '../../modes/commit-wait/in-sync.ts'
+import { syncLogger } from '../../modes/commit-wait/out-of-sync.ts'
+import type { HealthContext } from '../../modes/commit-wait/replica-health.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import type { Node } from '../node/node.ts'
 import type { Ladder } from '../routing/ladder.ts'

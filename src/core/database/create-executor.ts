@@ -1,5 +1,7 @@
 /** Gives the executor its router, its limits and its ways to notify the operator. */
 
+import { SessionCaches } from '../../modes/caches/session-cache.ts'
+import type { Regions } from '../../modes/regions/regions.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
 import type { WaitingRoom } from '../cluster/waiting-room.ts'
@@ -7,10 +9,8 @@ import type { OperatorLog } from '../events/operator-log.ts'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.ts'
 import { LostWriteDetector } from '../execution/lost-write-detector.ts'
 import type { Node } from '../node/node.ts'
-import type { Regions } from '../regions/regions.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import { Router } from '../routing/router.ts'
-import { SessionCaches } from '../routing/session-cache.ts'
 import type { WritePolicy } from '../routing/write-policy.ts'
 import type { Clock } from '../support/clock.ts'
 import { commitWaitParts } from './commit-wait-parts.ts'

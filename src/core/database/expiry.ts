@@ -1,8 +1,8 @@
 /** Tells the token store once a minute which positions every replica has reached. The store may forget these. */
 
+import type { StoredPositions } from '../../modes/sessions/store/stored-positions.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { Position } from '../position/position.ts'
-import type { StoredPositions } from '../store/stored-positions.ts'
 import type { Clock, Timer } from '../support/clock.ts'
 
 const INTERVAL_MS = 60_000

@@ -3,24 +3,24 @@
  * nothing.
  */
 
+import type { Regions } from '../../modes/regions/regions.ts'
+import { withFloor } from '../../modes/sessions/fences/floors.ts'
+import { CausalHistory } from '../../modes/sessions/session/causal-history.ts'
+import { ClientTokens } from '../../modes/sessions/session/client-tokens.ts'
+import type { SessionContext } from '../../modes/sessions/session/session.ts'
+import { SESSION_OPTIONS } from '../../modes/sessions/session/session-options.ts'
+import { userOf } from '../../modes/sessions/session/user-id.ts'
+import { isUnsignedMarker, withoutStamp } from '../../modes/sessions/token/cookie-value.ts'
+import { type Guarantee, isTokenless } from '../../modes/sessions/token/history.ts'
+import type { TokenRejection } from '../../modes/sessions/token/layout.ts'
 import type { Cluster } from '../cluster/cluster.ts'
-import { withFloor } from '../execution/floors.ts'
 import { needsPrimaryForFloor, withPrimaryLast } from '../read/read-request.ts'
-import type { Regions } from '../regions/regions.ts'
 import { type Explanation, explainRead } from '../routing/explain.ts'
 import { fenceOf } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { Router } from '../routing/router.ts'
-import { CausalHistory } from '../session/causal-history.ts'
-import { ClientTokens } from '../session/client-tokens.ts'
-import type { SessionContext } from '../session/session.ts'
-import { SESSION_OPTIONS } from '../session/session-options.ts'
-import { userOf } from '../session/user-id.ts'
 import { LADDER } from '../support/kinds.ts'
 import { checkOptions, type Kinds } from '../support/options.ts'
-import { isUnsignedMarker, withoutStamp } from '../token/cookie-value.ts'
-import { type Guarantee, isTokenless } from '../token/history.ts'
-import type { TokenRejection } from '../token/layout.ts'
 
 export interface ExplainOptions {
   /** The ID of the user that the token is bound to. */

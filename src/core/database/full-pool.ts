@@ -1,5 +1,5 @@
 /** Tells the operator when the primary's pool has no connection for a caller. */
-import type { CommitWait } from '../commit-wait/commit-wait.ts'
+import type { CommitWait } from '../../modes/commit-wait/commit-wait.ts'
 
 /** Without this line, a pool whose clients are never released would hang in silence. */
 export function describeLongWait(waitedMs: number, commitWait: CommitWait | undefined): string {

@@ -2,8 +2,8 @@
  * Notices when replication lag, or one statement, keeps most reads on the primary for minutes. With the guarantee `latest`
  * every answer is still right then, so nothing else would tell a team that its replicas are idle.
  */
-import type { DryRunHost } from '../dry-run/dry-run.ts'
-import { describeReasons, MIN_READS, percent, type ReadSums, readsSince } from '../dry-run/dry-run-result.ts'
+import type { DryRunHost } from '../../modes/dry-run/dry-run.ts'
+import { describeReasons, MIN_READS, percent, type ReadSums, readsSince } from '../../modes/dry-run/dry-run-result.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Listed } from '../events/primary-statements.ts'

@@ -1,11 +1,11 @@
 /** Lets servers join and leave a database while everything runs. */
 
+import { checkQuorums } from '../../modes/quorum/quorum.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
 import type { Engine, EngineNode, NodeSpec } from '../execution/engine.ts'
 import type { Node } from '../node/node.ts'
 import type { Ladder } from '../routing/ladder.ts'
-import { checkQuorums } from '../routing/quorum.ts'
 import { type WritePolicy, writeQuorumOf } from '../routing/write-policy.ts'
 import { describeValue } from '../support/describe-value.ts'
 import { ConfigurationError } from '../support/errors.ts'

@@ -1,11 +1,11 @@
 /** Describes the state of one node for the application. */
 
+import type { OutOfSync } from '../../modes/commit-wait/out-of-sync.ts'
+import type { RegionLag } from '../../modes/regions/region-lag.ts'
 import type { Cluster } from '../cluster/cluster.ts'
-import type { OutOfSync } from '../commit-wait/out-of-sync.ts'
 import { clockSkewOf } from '../node/clock-skew.ts'
 import type { Node } from '../node/node.ts'
 import { type Role, splitTimeline } from '../position/timeline.ts'
-import type { RegionLag } from '../regions/region-lag.ts'
 
 /** What this process knows of one node. */
 export interface NodeStatus {

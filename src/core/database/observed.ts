@@ -1,6 +1,6 @@
 /** The part of a database that dashboards and metrics use. It is the same for all engines. */
 
-import type { DryRunResult } from '../dry-run/dry-run-result.ts'
+import type { DryRunResult } from '../../modes/dry-run/dry-run-result.ts'
 import type { Stats } from '../events/stats.ts'
 import type { LowOffloadNotice } from './low-offload.ts'
 import type { NodeStatus } from './node-status.ts'

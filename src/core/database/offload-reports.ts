@@ -1,8 +1,8 @@
 /** Tells the operator what replicas could serve while they are off, and why they serve little with `latest`. */
 
+import { DryRun, type DryRunHost } from '../../modes/dry-run/dry-run.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
-import { DryRun, type DryRunHost } from '../dry-run/dry-run.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import type { Stats } from '../events/stats.ts'
 import type { Clock } from '../support/clock.ts'

@@ -1,9 +1,10 @@
 /** Connects this process to another region that takes writes, by a second `Database` with that region's servers. */
+
+import type { OtherRegion } from '../../modes/regions/regions.ts'
+import { allWrites, EMPTY_HISTORY } from '../../modes/sessions/token/history.ts'
 import { DEFAULT_NAME } from '../events/events.ts'
 import type { EngineNode, Lease, NodeSpec } from '../execution/engine.ts'
 import { splitTimeline } from '../position/timeline.ts'
-import type { OtherRegion } from '../regions/regions.ts'
-import { allWrites, EMPTY_HISTORY } from '../token/history.ts'
 import type { Database } from './database.ts'
 import type { DatabaseConfig } from './database-config.ts'
 

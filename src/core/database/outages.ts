@@ -12,13 +12,14 @@
  * All times are measured on this process' own clock. All problems are checked whenever a node has answered or failed
  * to.
  */
+
+import type { Guarantee } from '../../modes/sessions/token/history.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import { isUnfit, type KnownServer } from '../node/known-servers.ts'
 import type { Node } from '../node/node.ts'
 import { isTooOld } from '../routing/pick-replica.ts'
 import { FAR_BEHIND_MS, HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.ts'
-import type { Guarantee } from '../token/history.ts'
 import { refusalOf } from './primaries.ts'
 import { effectOfNoPrimary } from './start-checks.ts'
 

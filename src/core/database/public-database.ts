@@ -1,9 +1,9 @@
 /** What the author of an engine sees of a database. `database.ts` implements it. */
 
+import type { SessionContext } from '../../modes/sessions/session/base-session.ts'
+import type { TokenStore } from '../../modes/sessions/store/token-store.ts'
 import type { Stats } from '../events/stats.ts'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.ts'
-import type { SessionContext } from '../session/base-session.ts'
-import type { TokenStore } from '../store/token-store.ts'
 import { Database as DatabaseImpl } from './database.ts'
 import type { DatabaseConfig } from './database-config.ts'
 import type { NodeStatus } from './node-status.ts'

@@ -1,7 +1,7 @@
 /** Chooses the secret that signs a database's tokens. */
 import { randomBytes } from 'node:crypto'
-import { secretOrRandom } from '../token/codec.ts'
-import { isTokenless } from '../token/history.ts'
+import { secretOrRandom } from '../../modes/sessions/token/codec.ts'
+import { isTokenless } from '../../modes/sessions/token/history.ts'
 import type { DatabaseConfig } from './database-config.ts'
 
 /**

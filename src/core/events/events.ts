@@ -11,8 +11,8 @@
  * **Read in this order:** this file, `outcome.ts`, `stats.ts`, `operator-log.ts`.
  */
 import { channel } from 'node:diagnostics_channel'
+import type { TokenRejection } from '../../modes/sessions/token/layout.ts'
 import type { Verdict } from '../position/failover-verdict.ts'
-import type { TokenRejection } from '../token/layout.ts'
 import type { FailoverLoss } from './failover-loss.ts'
 import type { Outcome } from './outcome.ts'
 

@@ -13,13 +13,13 @@
  * **Known limit.** Once the WAL has grown past an LSN, nothing shows that other records have taken its place.
  */
 
+import { pollPrimary, type SettlingContext } from '../../modes/sessions/fences/settle-by-primary.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import { allWrites } from '../../modes/sessions/token/history.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { MAX_OFFSET, Position } from '../position/position.ts'
 import { cutOffFrom } from '../position/timeline.ts'
 import type { Fence } from '../routing/fence.ts'
-import type { Session } from '../session/session.ts'
-import { allWrites } from '../token/history.ts'
-import { pollPrimary, type SettlingContext } from './settle-by-primary.ts'
 
 /** Marks the session's cut-off positions. Returns `undefined` in the normal case. Takes a limited time; never rejects. */
 export function findCutOffWrites(session: Session, context: SettlingContext): Promise<void> | undefined {

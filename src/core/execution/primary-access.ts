@@ -3,12 +3,12 @@
  * there must still take writes, in the timeline that Tidemark knows as the present one.
  */
 
+import type { Session } from '../../modes/sessions/session/session.ts'
 import type { ConnectionWait } from '../fairness/connection-wait.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { Node } from '../node/node.ts'
 import type { Unsubscribe } from '../node/node-list.ts'
 import type { Position } from '../position/position.ts'
-import type { Session } from '../session/session.ts'
 import { settleWithin } from '../support/settle-within.ts'
 import { untilAborted } from '../support/until-aborted.ts'
 import { acquireFrom } from './acquire-from.ts'

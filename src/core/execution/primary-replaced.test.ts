@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { clusterAt, SECRET, T1, T2 } from '../../../test/core/fixtures.ts'
+import { Session } from '../../modes/sessions/session/session.ts'
+import { TokenCodec } from '../../modes/sessions/token/codec.ts'
 import { Position } from '../position/position.ts'
-import { Session } from '../session/session.ts'
 import { VirtualClock } from '../support/virtual-clock.ts'
-import { TokenCodec } from '../token/codec.ts'
 import type { Lease } from './engine.ts'
 import { checkArrived, PrimaryReplaced } from './primary-replaced.ts'
 

@@ -1,4 +1,4 @@
-import type { Session } from '../session/session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Lease } from './engine.ts'
 import type { NodeLease } from './execution-context.ts'
 

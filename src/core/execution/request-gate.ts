@@ -6,12 +6,12 @@
  * - The session has written in another region: until the write has arrived here, or a time limit ends (`regions/regions.ts`).
  */
 
+import type { Fences } from '../../modes/sessions/fences/fences.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Admission } from '../fairness/admission.ts'
-import type { Session } from '../session/session.ts'
 import { untilAborted } from '../support/until-aborted.ts'
 import type { EngineNode, Lease } from './engine.ts'
 import type { ExecutionContext } from './execution-context.ts'
-import type { Fences } from './fences.ts'
 import { PrimaryReplaced } from './primary-replaced.ts'
 
 export class RequestGate<L extends Lease, N extends EngineNode<L>> {

@@ -16,13 +16,14 @@
  * **A balanced address** may lead the query of step 1 to another server than the read. That server is first given time to reach
  * the end of the log that the primary has sent, which no replica can have passed.
  */
+
+import type { Guarantee } from '../../modes/sessions/token/history.ts'
 import type { EngineNode, LatestAnswer, Lease, ShownCommits } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
 import { batched } from '../support/batched.ts'
 import { describeError } from '../support/describe-error.ts'
-import type { Guarantee } from '../token/history.ts'
 import type { PositionQueries } from './position-queries.ts'
 
 /** A read that a replica has answered. */

@@ -1,12 +1,12 @@
 /** Answers questions about positions that arise outside a routed statement. Each one first waits for the request gate. */
 
+import type { Fences } from '../../modes/sessions/fences/fences.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
-import type { Fences } from '../execution/fences.ts'
 import type { PrimaryAccess } from '../execution/primary-access.ts'
 import type { RequestGate } from '../execution/request-gate.ts'
 import type { Position } from '../position/position.ts'
 import type { Fence } from '../routing/fence.ts'
-import type { Session } from '../session/session.ts'
 import type { HeldCommits } from './held-commits.ts'
 import type { KeptRead, LatestFences } from './latest-fences.ts'
 

@@ -1,10 +1,11 @@
 /** Decides whether a read also asks the server for its position, and records the answers in the session. */
+
+import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Node } from '../node/node.ts'
 import { Position } from '../position/position.ts'
 import { hadApplied, type Observation } from '../position/timeline.ts'
 import { entriesOf, type Fence } from '../routing/fence.ts'
-import type { Session } from '../session/session.ts'
 
 /**
  * How a read is sent: alone, or with position queries on the same connection.

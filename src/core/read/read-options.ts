@@ -1,5 +1,9 @@
 /** What a caller can say about one read. */
 
+import type { OwnValue } from '../../modes/caches/own-values.ts'
+import type { Bookmark, Source } from '../../modes/order/bookmark.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { Node } from '../node/node.ts'
@@ -7,10 +11,6 @@ import type { StatementKey } from '../node/read-times.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { ReadCost } from '../routing/read-cost.ts'
 import type { Requester } from '../routing/walk.ts'
-import type { Bookmark, Source } from '../session/bookmark.ts'
-import type { Session } from '../session/session.ts'
-import type { ScopeId } from '../token/scope.ts'
-import type { OwnValue } from './own-values.ts'
 
 export interface RouteOptions {
   /**

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/fixtures.ts'
+import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from '../../modes/sessions/token/history.ts'
 import { Position } from '../position/position.ts'
-import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from '../token/history.ts'
 import { type Fence, fenceOf, isLeftMeanwhile, isReplaced } from './fence.ts'
 
 const wrote = (writes: Position, other: Partial<History> = {}): History => ({ ...EMPTY_HISTORY, writes, ...other })

@@ -4,14 +4,15 @@
  * A session's fence is computed from the positions of its writes and reads. A failover begins a new history of the log.
  * So a position from an older history must first be translated into the present one, or reported as possibly lost.
  */
+
+import type { Guarantee } from '../../modes/sessions/token/history.ts'
+import { type History, neededBy } from '../../modes/sessions/token/history.ts'
+import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Node } from '../node/node.ts'
 import type { Verdict } from '../position/failover-verdict.ts'
 import { Position, type PositionEntry } from '../position/position.ts'
 import { isLater, isPositionless } from '../position/timeline.ts'
-import type { Guarantee } from '../token/history.ts'
-import { type History, neededBy } from '../token/history.ts'
-import type { ScopeId } from '../token/scope.ts'
 
 /**
  * The position that a server must have applied to serve a read.

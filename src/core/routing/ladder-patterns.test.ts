@@ -1,6 +1,7 @@
 /** Tests of the rungs sticky, sessionCache and primary. `ladder.test.ts` has the other rungs. */
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, promote, readBy, T1, T2 } from '../../../test/core/fixtures.ts'
+import { sessionCache } from '../../modes/caches/session-cache.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { WaitingRoom } from '../cluster/waiting-room.ts'
 import type { NodeConfig } from '../node/node.ts'
@@ -12,7 +13,6 @@ import { type CacheEntry, type Rung, rulesOf, type Situation, type Step } from '
 import { primary } from './primary.ts'
 import { replica } from './replica.ts'
 import { Router } from './router.ts'
-import { sessionCache } from './session-cache.ts'
 import { sticky } from './sticky.ts'
 
 const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })

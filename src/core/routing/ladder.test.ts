@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/fixtures.ts'
+import { sessionCache } from '../../modes/caches/session-cache.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { NodeConfig } from '../node/node.ts'
 import { Position } from '../position/position.ts'
@@ -9,7 +10,6 @@ import { type Fence, NO_FENCE } from './fence.ts'
 import { type Rung, rulesOf, type Situation, type Step } from './ladder.ts'
 import { primary } from './primary.ts'
 import { replica } from './replica.ts'
-import { sessionCache } from './session-cache.ts'
 import { wait } from './wait.ts'
 
 const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })

@@ -22,14 +22,14 @@
  *   its delay. The primary is never asked faster, since that slows writes.
  * - **`sticky()`** stores no pins: the token's timeline names the node. It holds until *every* replica
  *   has the write, since the next read may go to any.
- * - **Quorums** intersect also while nodes join and leave (`core/routing/quorum.ts`). A read asks each
- *   node on the connection that will carry it (`core/read/gather.ts`). It also checks the fence,
+ * - **Quorums** intersect also while nodes join and leave (`modes/quorum/quorum.ts`). A read asks each
+ *   node on the connection that will carry it (`modes/quorum/gather.ts`). It also checks the fence,
  *   because a node may have lost data. With `remoteApply`, Tidemark still counts for itself: the server
  *   may count standbys that are not in the list of nodes.
- * - **Scopes:** a read needs its scopes' marks and the mark for everything (`core/token/scope.ts`,
+ * - **Scopes:** a read needs its scopes' marks and the mark for everything (`modes/sessions/token/scope.ts`,
  *   `statement/catalog/table-scopes.ts`). Collisions and folding only ever ask for more.
  * - **The session cache** serves a value only if its position includes the fence
- *   (`core/routing/session-cache.ts`, `core/read/own-values.ts`).
+ *   (`modes/caches/session-cache.ts`, `modes/caches/own-values.ts`).
  */
 
 import type { Cluster } from '../cluster/cluster.ts'

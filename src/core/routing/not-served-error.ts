@@ -1,5 +1,6 @@
 /** The error of a read that no rung of its ladder could serve. */
 
+import { isQuorum } from '../../modes/quorum/quorum.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { Position } from '../position/position.ts'
 import { readablePosition } from '../position/readable-position.ts'
@@ -7,7 +8,6 @@ import { isLater } from '../position/timeline.ts'
 import { TidemarkError } from '../support/errors.ts'
 import { entriesOf, type Fence } from './fence.ts'
 import { fallsBackToPrimary } from './primary.ts'
-import { isQuorum } from './quorum.ts'
 import type { Walk } from './walk.ts'
 
 /** No server could serve the read. The message says what the read needed, and why each server could not provide it. */

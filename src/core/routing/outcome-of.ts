@@ -1,5 +1,6 @@
 /** Builds the outcome of a read: what the caller learns about where and how the read was served. */
 
+import { isQuorum } from '../../modes/quorum/quorum.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Events } from '../events/events.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
@@ -9,7 +10,6 @@ import { type Fence, isLeftMeanwhile } from './fence.ts'
 import { type Rung, rulesOf } from './ladder.ts'
 import { isTooOld } from './pick-replica.ts'
 import { usesOnlyPrimary } from './primary.ts'
-import { isQuorum } from './quorum.ts'
 import type { Walk } from './walk.ts'
 
 /** The `node` of an outcome when the value came from the session cache. */

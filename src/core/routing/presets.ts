@@ -2,12 +2,13 @@
  * Presets: complete strategies that an application can choose by name. Each consists of public rungs and
  * policies, so it can be copied and changed.
  */
+
+import { sessionCache } from '../../modes/caches/session-cache.ts'
+import { quorum } from '../../modes/quorum/quorum.ts'
 import { DEFAULT_LADDER, fastest } from './fastest.ts'
 import type { Ladder } from './ladder.ts'
 import { primary } from './primary.ts'
-import { quorum } from './quorum.ts'
 import { replica } from './replica.ts'
-import { sessionCache } from './session-cache.ts'
 import { sticky } from './sticky.ts'
 import { wait } from './wait.ts'
 import { appliedOn, type WritePolicy } from './write-policy.ts'

@@ -1,9 +1,9 @@
 /** Counts the reads on the primary, and says whether one more may go there. `primary.ts` has the reasons for slots. */
 
+import { isTokenless } from '../../modes/sessions/token/history.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { type Caller, FairQueue, type HasRoom, hasFairShare, type Leave } from '../fairness/fair-queue.ts'
 import type { Clock } from '../support/clock.ts'
-import { isTokenless } from '../token/history.ts'
 import { limitsPrimary, usesPrimary } from './primary.ts'
 import type { ReadRequest } from './walk.ts'
 

@@ -12,11 +12,12 @@
  * - After a rolled-back write, it is dropped. An ORM's timeout ends a transaction while its callback is still running, and that
  *   callback may outlast the session's next write, such as a retry.
  */
+
+import { keepWritten, type OwnValuesContext } from '../../modes/caches/own-values.ts'
+import type { Author, KeptValue, KeptWrite } from '../../modes/caches/session-cache.ts'
+import type { PutHolder } from '../../modes/sessions/session/put-origins.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import { Position } from '../position/position.ts'
-import { keepWritten, type OwnValuesContext } from '../read/own-values.ts'
-import type { Author, KeptValue, KeptWrite } from '../routing/session-cache.ts'
-import type { PutHolder } from '../session/put-origins.ts'
-import type { Session } from '../session/session.ts'
 
 /** What a statement has done to its transaction. */
 type Progress = 'wrote' | 'undone' | 'committed'

@@ -1,5 +1,8 @@
 /** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
 
+import { optInOf, type ReadFacts } from '../../modes/sessions/session/request-needs.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import { isTokenless } from '../../modes/sessions/token/history.ts'
 import { publish } from '../events/events.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
@@ -8,9 +11,6 @@ import { type ExecutionContext, needsOf } from '../execution/execution-context.t
 import type { Node } from '../node/node.ts'
 import { noteRead } from '../read/read-on-primary.ts'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.ts'
-import { optInOf, type ReadFacts } from '../session/request-needs.ts'
-import type { Session } from '../session/session.ts'
-import { isTokenless } from '../token/history.ts'
 import type { Step } from './transaction-steps.ts'
 
 /** With these reasons a replica should have served. The others are no fallbacks, so no alert counts them. */

@@ -3,16 +3,16 @@
  * statements. So the position of the commit belongs to every session that took part.
  */
 
-import { waitsWith } from '../commit-wait/commit-wait.ts'
+import { keepWritten } from '../../modes/caches/own-values.ts'
+import type { KeptValue, KeptWrite } from '../../modes/caches/session-cache.ts'
+import { waitsWith } from '../../modes/commit-wait/commit-wait.ts'
+import { moveKeys, type OpenTransaction } from '../../modes/sessions/fences/pending-shares.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import { type ExecutionContext, policyOf } from '../execution/execution-context.ts'
-import { moveKeys, type OpenTransaction } from '../execution/pending-shares.ts'
 import { Position } from '../position/position.ts'
-import { keepWritten } from '../read/own-values.ts'
-import type { KeptValue, KeptWrite } from '../routing/session-cache.ts'
 import type { WritePolicy } from '../routing/write-policy.ts'
-import type { Session } from '../session/session.ts'
-import type { ScopeId } from '../token/scope.ts'
 import { type Consequences, OF_READ, OF_WRITE } from '../write/consequences.ts'
 import { PendingPuts } from './pending-puts.ts'
 import type { StatementFacts, Step } from './transaction-steps.ts'

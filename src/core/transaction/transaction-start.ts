@@ -1,12 +1,13 @@
 /** What a `Transaction` is made from: its connection, and how the ladder has routed it. */
+
+import type { Bookmark } from '../../modes/order/bookmark.ts'
+import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import type { InFlight, Use } from '../execution/in-flight.ts'
 import { checkPrimary } from '../execution/node-errors.ts'
 import { Reroute } from '../routing/reroute.ts'
-import type { Bookmark } from '../session/bookmark.ts'
-import type { ScopeId } from '../token/scope.ts'
 import type { TransactionLink } from './transaction-steps.ts'
 
 export interface KeptLease<L extends Lease, K extends L> extends NodeLease<L> {

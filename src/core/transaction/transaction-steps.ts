@@ -1,15 +1,15 @@
 /** What an engine and a `Transaction` tell each other about a kept connection and its statements. */
 
+import type { Session as PublicSession } from '../../modes/sessions/session/public-session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import type { TokenlessGuarantee } from '../../modes/sessions/token/history.ts'
+import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Lease } from '../execution/engine.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { Position } from '../position/position.ts'
 import type { WritePolicy } from '../routing/write-policy.ts'
-import type { Session as PublicSession } from '../session/public-session.ts'
-import type { Session } from '../session/session.ts'
-import type { TokenlessGuarantee } from '../token/history.ts'
-import type { ScopeId } from '../token/scope.ts'
 import type { Consequences } from '../write/consequences.ts'
 
 /** What a transaction needs to know of an engine's connections. */

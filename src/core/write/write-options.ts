@@ -1,15 +1,15 @@
 /** What an engine tells the core about a statement on the primary, and what it hears back while the statement runs. */
 
+import type { OwnValue } from '../../modes/caches/own-values.ts'
+import type { Bookmark } from '../../modes/order/bookmark.ts'
+import type { ReadNeeds } from '../../modes/sessions/session/request-needs.ts'
+import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Lease } from '../execution/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Share } from '../fairness/pool-shares.ts'
-import type { OwnValue } from '../read/own-values.ts'
 import type { WritePolicy } from '../routing/write-policy.ts'
-import type { Bookmark } from '../session/bookmark.ts'
-import type { ReadNeeds } from '../session/request-needs.ts'
-import type { ScopeId } from '../token/scope.ts'
 import type { Consequences } from './consequences.ts'
 
 export interface WriteOptions<R, L extends Lease = Lease> {

@@ -1,6 +1,6 @@
 /** The configuration of Tidemark for PostgreSQL. */
 import type pg from 'pg'
-import type { TokenStore } from '../../core/store/token-store.ts'
+import type { TokenStore } from '../../modes/sessions/store/token-store.ts'
 import { type AuthorityFunction, DEFAULTS, type MonitorOptions, type SqlConfig, type SqlNodeOptions } from '../sql/config.ts'
 import type { SqlNodeSpec } from '../sql/node-specs.ts'
 import type { PostgresTokenStoreFactory } from './tables/postgres-token-store.ts'

@@ -1,8 +1,8 @@
 /** Makes the pools that an application gets, and decides in which scope each of them runs a statement. */
 
 import type { Scope } from '../../core/execution/execution-context.ts'
-import type { Guarantee } from '../../core/token/history.ts'
-import { isTokenless } from '../../core/token/history.ts'
+import type { Guarantee } from '../../modes/sessions/token/history.ts'
+import { isTokenless } from '../../modes/sessions/token/history.ts'
 import type { Assembly } from './assemble.ts'
 import type { CurrentScope } from './current-scope.ts'
 import type { DatabaseTypes, PoolKind, PoolParts } from './dialect.ts'
@@ -44,7 +44,7 @@ export class ApplicationPools<T extends DatabaseTypes> {
     )
   }
 
-  /** A job may write by what it reads, so commit wait is not enough for it (`core/session/request-needs.ts`). */
+  /** A job may write by what it reads, so commit wait is not enough for it (`modes/sessions/session/request-needs.ts`). */
   get withoutSession(): Scope {
     return isTokenless(this.#guarantee) ? 'latest' : 'primary'
   }

@@ -1,7 +1,7 @@
 /** Builds the parts of a database that `close()` ends. A reopening builds them again. */
 
 import { Database } from '../../core/database/database.ts'
-import type { TokenCodec } from '../../core/token/codec.ts'
+import type { TokenCodec } from '../../modes/sessions/token/codec.ts'
 import type { SqlConfig } from './config.ts'
 import { idleAfterMsFor } from './connections/idle-after.ts'
 import type { CurrentScope } from './current-scope.ts'

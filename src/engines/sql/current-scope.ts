@@ -1,7 +1,7 @@
 /** Whose work the present asynchronous context is: a session's, that of `background.run()`, or nobody's. */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { Session } from '../../core/session/session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import { started } from './session.ts'
 
 /** The scope of `background.run()`. */

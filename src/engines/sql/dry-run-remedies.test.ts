@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { ADVICE } from '../../core/dry-run/advice.ts'
 import type { PrimaryReason } from '../../core/events/primary-reason.ts'
+import { ADVICE } from '../../modes/dry-run/advice.ts'
 import { dryRunRemedies } from './dry-run-remedies.ts'
 
 test.each([

@@ -1,5 +1,5 @@
 /** Replaces those remedies of a dry run that would advise an option which the application has set already. */
-import type { Remedies } from '../../core/dry-run/advice.ts'
+import type { Remedies } from '../../modes/dry-run/advice.ts'
 
 const WITH_DEFERRAL: Remedies = {
   transaction:

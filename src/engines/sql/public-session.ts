@@ -1,6 +1,6 @@
 /** What an application sees of a session on any SQL engine. `session.ts` implements it. */
 
-import type { Session } from '../../core/session/public-session.ts'
+import type { Session } from '../../modes/sessions/session/public-session.ts'
 import type { TransactionOptions } from './options/session-options.ts'
 
 /** A value in the session cache: the row, entity or list that a read with its key would return. */

@@ -6,10 +6,10 @@
  */
 
 import type { BaggageEntry } from '@opentelemetry/api'
-import type { Session } from '../../core/session/public-session.ts'
-import type { Session as SessionImpl } from '../../core/session/session.ts'
 import { checkDatabase } from '../../core/support/check-database.ts'
 import { requirePeer } from '../../core/support/require-peer.ts'
+import type { Session } from '../../modes/sessions/session/public-session.ts'
+import type { Session as SessionImpl } from '../../modes/sessions/session/session.ts'
 import { isTokenText, listItems, TOKEN_HEADER } from '../protocol/carrier.ts'
 import { applyExpiredNote, EXPIRED_HEADER, expiredNoteFor, type NotedTokens } from '../protocol/expired-note.ts'
 import { checkHeader } from '../protocol/origins.ts'

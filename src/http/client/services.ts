@@ -1,9 +1,9 @@
 /** Carries tokens from one service to another and back, for the current session. */
 
-import type { Session } from '../../core/session/public-session.ts'
-import type { Session as SessionImpl } from '../../core/session/session.ts'
 import { checkDatabase } from '../../core/support/check-database.ts'
-import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.ts'
+import type { Session } from '../../modes/sessions/session/public-session.ts'
+import type { Session as SessionImpl } from '../../modes/sessions/session/session.ts'
+import { EMPTY_HISTORY, sameHistory } from '../../modes/sessions/token/history.ts'
 import { listItems, TOKEN_HEADER } from '../protocol/carrier.ts'
 import { EXPIRED_HEADER, expiredNoteFor } from '../protocol/expired-note.ts'
 import { checkHeader, checkOrigins } from '../protocol/origins.ts'

@@ -1,5 +1,5 @@
 /** The set of tokens that a client holds. This file uses no Node module, because browsers load it. */
-import type { TokenContent } from '../../core/token/layout.ts'
+import type { TokenContent } from '../../modes/sessions/token/layout.ts'
 import {
   isIncluded,
   isMark,

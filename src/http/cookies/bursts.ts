@@ -26,10 +26,10 @@
  */
 import { hash } from 'node:crypto'
 import { MAX_OFFSET, Position } from '../../core/position/position.ts'
-import type { Session } from '../../core/session/session.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
-import { allWrites, EMPTY_HISTORY } from '../../core/token/history.ts'
-import { placeholdersFor } from '../../core/token/overflow.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import { allWrites, EMPTY_HISTORY } from '../../modes/sessions/token/history.ts'
+import { placeholdersFor } from '../../modes/sessions/token/overflow.ts'
 import { isIncluded, readToken, sameAudience } from '../protocol/carrier.ts'
 import type { HeaderReader } from '../protocol/headers.ts'
 import { TOKEN_COOKIE_SECONDS, type TokenCookies } from './cookies.ts'

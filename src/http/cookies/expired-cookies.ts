@@ -10,7 +10,7 @@
  * ordinary user depend on it.
  *
  * **What is sound.** This file finds a time before which all writes of expired cookies were acknowledged. Reads then need a
- * position that the primary reported after that time (`core/session/timed-floor.ts`). Time only chooses that position. It
+ * position that the primary reported after that time (`modes/sessions/session/timed-floor.ts`). Time only chooses that position. It
  * never stands for a replica's progress. Two bounds hold, and the earlier one counts:
  *
  * 1. A cookie that has expired was set a minute ago, after its write. A response that removes a cookie sets one that includes
@@ -47,7 +47,7 @@
  *   younger than {@link TRANSIT_MS}, or its response took longer than {@link ARRIVAL_MS}.
  * - A concurrent response of 0.5.0 removed the fallback, and 0.5.0 serves the read.
  */
-import type { Session } from '../../core/session/session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import { readToken, sameAudience } from '../protocol/carrier.ts'
 import { hasEmptyTokenFor } from './bursts.ts'
 import { TOKEN_COOKIE_SECONDS } from './cookies.ts'

@@ -9,10 +9,10 @@
  * - `seen-<key>` is set only by 0.6.0. It repeats the stamp of `last`, with a token that includes all earlier ones.
  */
 import { hash } from 'node:crypto'
-import type { Session } from '../../core/session/session.ts'
-import type { TokenCodec } from '../../core/token/codec.ts'
-import { isUnsignedMarker, UNSIGNED_OVERFLOW } from '../../core/token/cookie-value.ts'
-import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../core/token/history.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import type { TokenCodec } from '../../modes/sessions/token/codec.ts'
+import { isUnsignedMarker, UNSIGNED_OVERFLOW } from '../../modes/sessions/token/cookie-value.ts'
+import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../modes/sessions/token/history.ts'
 import { readToken, TOKEN_PATTERN, tokenName } from '../protocol/carrier.ts'
 import type { Cookie } from './cookies.ts'
 import { parseStamp, type Stamp } from './stamps.ts'

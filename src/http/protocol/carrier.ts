@@ -11,8 +11,8 @@
  * - A removal is always safe, even when it arrives late, twice or from a cache. The response that removes a token
  *   also brings the token that includes it, and the content under a name never changes.
  */
-import { includesHistory, isHidden } from '../../core/token/history.ts'
-import { MAX_TOKEN_LENGTH, readLayout, type TokenContent } from '../../core/token/layout.ts'
+import { includesHistory, isHidden } from '../../modes/sessions/token/history.ts'
+import { MAX_TOKEN_LENGTH, readLayout, type TokenContent } from '../../modes/sessions/token/layout.ts'
 
 /** The request and response header that carries tokens, for clients without cookies. Commas separate several tokens. */
 export const TOKEN_HEADER = 'Tidemark-Token'

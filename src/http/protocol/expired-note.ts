@@ -10,7 +10,7 @@
  * A mark in the token header would not do. 0.7.0 ignores a mark beside an empty token, and otherwise answers with an uncertain
  * token, which would reach the browser. Without the note, as on 0.7.0 or behind a gateway that drops it, the token is complete.
  */
-import type { Session } from '../../core/session/session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import { NAME_LENGTH, TOKEN_PATTERN, tokenName } from './carrier.ts'
 
 export const EXPIRED_HEADER = 'Tidemark-Expired'

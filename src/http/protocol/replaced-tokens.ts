@@ -4,9 +4,9 @@
  * **Known limit:** a response to Ann is under way while more than eight other users come and go in the same browser.
  */
 
-import type { Session } from '../../core/session/session.ts'
-import { sameHistory } from '../../core/token/history.ts'
-import type { TokenContent } from '../../core/token/layout.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
+import { sameHistory } from '../../modes/sessions/token/history.ts'
+import type { TokenContent } from '../../modes/sessions/token/layout.ts'
 import { isIncluded, isOfAnotherUser, readToken, sameAudience } from './carrier.ts'
 
 /**

@@ -5,8 +5,8 @@
  * and time out in a backlog that a plain pool survives. A forged address only selects a queue, as a second real one would.
  */
 import { BlockList, isIP } from 'node:net'
-import type { SessionOptions } from '../../core/session/session.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
+import type { SessionOptions } from '../../modes/sessions/session/session.ts'
 import type { HeaderReader } from '../protocol/headers.ts'
 
 const LOOPBACK = subnets('127.0.0.0/8', '::1/128')

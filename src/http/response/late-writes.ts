@@ -16,7 +16,7 @@
  *
  * An older release sees only the uncertainty. It asks the primary once, and forgets the time.
  */
-import type { Session } from '../../core/session/session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import { describeRequest, type RequestLine } from '../request/request-facts.ts'
 
 const TOO_LATE = 'after the headers of its response had been sent'

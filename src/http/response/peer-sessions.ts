@@ -5,7 +5,7 @@
  * holds the lost write that its peer has just reported and dropped. The client would then have two tokens again, and be told of the
  * loss in every request. So a session leaves the combining to a peer that has changed, whose token replaces the client's anyway.
  */
-import type { Session } from '../../core/session/session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 
 interface Peer {
   readonly session: Session

@@ -1,5 +1,5 @@
 /** Reads the tokens in a request's headers, and writes the headers that give a client a new one. */
-import type { Session } from '../../core/session/session.ts'
+import type { Session } from '../../modes/sessions/session/session.ts'
 import { tokensInBaggage } from '../client/baggage.ts'
 import type { Cookie, TokenCookies } from '../cookies/cookies.ts'
 import { isLasting, LastingCookies } from '../cookies/lasting-cookies.ts'

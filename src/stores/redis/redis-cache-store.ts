@@ -1,8 +1,8 @@
 /** A store for the shared cache (`fencedCache()`) in Redis. */
 
-import { type CacheStore, wholeTtl } from '../../core/cache/cache-store.ts'
 import { TEXT } from '../../core/support/kinds.ts'
 import { checkOptions } from '../../core/support/options.ts'
+import { type CacheStore, wholeTtl } from '../../modes/caches/cache-store.ts'
 import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, script, scriptRunner } from './redis-client.ts'
 
 export interface RedisCacheStoreOptions extends RedisClientOptions {

@@ -6,8 +6,8 @@
 import type { Executor } from '../../core/database/public-executor.ts'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
-import type { Session } from '../../core/session/public-session.ts'
 import type { Clock } from '../../core/support/clock.ts'
+import type { Session } from '../../modes/sessions/session/public-session.ts'
 
 /** Abilities that an engine or its test cluster may lack. */
 export interface Capabilities {

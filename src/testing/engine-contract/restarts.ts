@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { Position } from '../../core/position/position.ts'
-import { EMPTY_HISTORY } from '../../core/token/history.ts'
+import { EMPTY_HISTORY } from '../../modes/sessions/token/history.ts'
 import type { ContractCase } from './contract-case.ts'
 import { collected } from './events.ts'
 import type { Opened, Stage } from './stage.ts'

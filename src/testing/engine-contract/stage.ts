@@ -5,10 +5,10 @@ import { Database } from '../../core/database/database.ts'
 import type { DatabaseConfig } from '../../core/database/database-config.ts'
 import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
 import type { Observation } from '../../core/position/timeline.ts'
-import { Session } from '../../core/session/session.ts'
 import { type Clock, systemClock } from '../../core/support/clock.ts'
 import { within } from '../../core/support/settle-within.ts'
-import type { ConsistencyToken } from '../../core/token/codec.ts'
+import { Session } from '../../modes/sessions/session/session.ts'
+import type { ConsistencyToken } from '../../modes/sessions/token/codec.ts'
 import type { ContractClient, ContractCluster } from './engine-under-test.ts'
 
 /** How long a test waits for one operation, unless `patienceMs` is set. This is to end tests that hang. */

@@ -3,9 +3,9 @@
 import type { DatabaseConfig } from '../../core/database/database-config.ts'
 import type { Stats } from '../../core/events/stats.ts'
 import type { Role } from '../../core/position/timeline.ts'
-import type { Session } from '../../core/session/public-session.ts'
-import type { SessionOptions, Tokens } from '../../core/session/session.ts'
-import type { TokenStore } from '../../core/store/token-store.ts'
+import type { Session } from '../../modes/sessions/session/public-session.ts'
+import type { SessionOptions, Tokens } from '../../modes/sessions/session/session.ts'
+import type { TokenStore } from '../../modes/sessions/store/token-store.ts'
 import type { Cluster, StartMysqlClusterOptions } from '../../testing/index.ts'
 
 export const ENGINE_NAMES = ['postgres', 'mysql', 'mariadb'] as const

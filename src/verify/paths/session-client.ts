@@ -1,4 +1,4 @@
-import { Session } from '../../core/session/session.ts'
+import { Session } from '../../modes/sessions/session/session.ts'
 import { type KeyValueSql, promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../engines/tool-engine.ts'
 import type { Client, Seen, Written } from '../path.ts'
 

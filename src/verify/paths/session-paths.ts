@@ -1,5 +1,5 @@
 /** Test paths for different ways to use a session: by `db.pool`, in transactions, with monotonic reads, on another device. */
-import { withoutMark } from '../../core/store/token-store.ts'
+import { withoutMark } from '../../modes/sessions/store/token-store.ts'
 import type { ToolDatabase } from '../engines/tool-engine.ts'
 import type { Client, Path } from '../path.ts'
 import type { PathContext } from './path-context.ts'

@@ -1,9 +1,9 @@
 /** Tokens that arrive in any order, late or twice, and tokens of a later release, on real servers. */
 import { createHmac } from 'node:crypto'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { SIGNATURE_BYTES } from '../../../src/core/token/layout.ts'
 import type { Tidemark } from '../../../src/engines/postgres/index.ts'
 import { primary, replica } from '../../../src/index.ts'
+import { SIGNATURE_BYTES } from '../../../src/modes/sessions/token/layout.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openDatabase, SECRET, until, warm } from '../../support/database.ts'
 

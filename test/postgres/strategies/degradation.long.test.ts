@@ -1,8 +1,8 @@
 /** Rules 5, 6, 7 and 9 on a real cluster: what a read gets when nothing has caught up, and what can not be made to wait. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { TokenCodec } from '../../../src/core/token/codec.ts'
 import type { Tidemark } from '../../../src/engines/postgres/index.ts'
 import { NotReadyError, NotServedError, notReady, primary, replica, stale, wait } from '../../../src/index.ts'
+import { TokenCodec } from '../../../src/modes/sessions/token/codec.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openDatabase, until, warm } from '../../support/database.ts'
 

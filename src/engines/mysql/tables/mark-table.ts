@@ -4,7 +4,7 @@
  * The table is in the application's database, because MySQL has no schemas within a database. It has no unlogged tables
  * either, so the row names the primary's term (`REIGN`), and a row of another term counts as missing.
  */
-import { MARK_MS } from '../../../core/store/store-mark.ts'
+import { MARK_MS } from '../../../modes/sessions/store/store-mark.ts'
 import { type MarkTable, NO_FLOOR } from '../../sql/tables/mark-row.ts'
 import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.ts'
 import { errnoOf, isMissingTable } from '../driver/driver-errors.ts'

@@ -8,7 +8,7 @@
  * primary in between. Rows of other reigns count as unknown, so such a user reads from the primary once.
  */
 import type { Position } from '../../../core/position/position.ts'
-import type { TokenStore } from '../../../core/store/token-store.ts'
+import type { TokenStore } from '../../../modes/sessions/store/token-store.ts'
 import { quotedTable } from '../../sql/tables/table-name.ts'
 import {
   MISSING,

@@ -1,6 +1,6 @@
 /** Lets the session cache (rows that a user has just written) read and make the driver's result objects. */
 import type pg from 'pg'
-import type { OwnValue } from '../../../core/read/own-values.ts'
+import type { OwnValue } from '../../../modes/caches/own-values.ts'
 
 /**
  * Returns the functions by which the session cache reads the rows of a result, and makes a result from rows. The

@@ -1,8 +1,8 @@
 /**
  * The table `tidemark_regions`. In its rows, the regions tell each other their positions: see
- * `core/regions/region-rows.ts`.
+ * `modes/regions/region-rows.ts`.
  */
-import { arrivedOf, type RegionRows } from '../../../core/regions/region-rows.ts'
+import { arrivedOf, type RegionRows } from '../../../modes/regions/region-rows.ts'
 import { formatLsn, parseLsn } from '../server/lsn.ts'
 import type { PostgresSessionImpl } from '../session.ts'
 import { monitorFirst } from '../tables/monitor-first.ts'
@@ -46,7 +46,7 @@ const ANSWER_MS = 5_000
 
 /**
  * Reads the last position that has arrived from each history. Leaves out a history whose first row is missing:
- * `core/regions/region-rows.ts` says why.
+ * `modes/regions/region-rows.ts` says why.
  */
 const ARRIVED = `SELECT lineage, max(position)::text AS position FROM tidemark_regions GROUP BY lineage HAVING min(position) = '${FIRST}'`
 

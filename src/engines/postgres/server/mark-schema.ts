@@ -1,4 +1,4 @@
-/** The SQL that creates the table of `core/store/store-mark.ts`, for `tidemark grants` and for a privileged process. */
+/** The SQL that creates the table of `modes/sessions/store/store-mark.ts`, for `tidemark grants` and for a privileged process. */
 import { NO_FLOOR } from '../../sql/tables/mark-row.ts'
 
 /** A schema of its own, so that all processes find the same table, whatever their role and search path. */

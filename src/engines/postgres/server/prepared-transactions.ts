@@ -1,7 +1,7 @@
 /** Two-phase commit: remembers which sessions wrote a transaction that another session may commit. */
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Session } from '../../../core/session/session.ts'
 import { RecentMap } from '../../../core/support/recent-map.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { Statement } from '../statement/index.ts'
 
 const MAX_PREPARED = 1_000

@@ -1,7 +1,7 @@
 /** The statements on the token store's mark: see `engines/sql/tables/mark-row.ts`. */
 
-import { MARK_MS } from '../../../core/store/store-mark.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import { MARK_MS } from '../../../modes/sessions/store/store-mark.ts'
 import type { MarkTable } from '../../sql/tables/mark-row.ts'
 import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.ts'
 import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.ts'

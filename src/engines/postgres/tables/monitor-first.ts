@@ -12,7 +12,7 @@
  *
  * - those about the application's own connections: the sample of their settings, and the detection of the pool mode;
  * - stored decisions, which belong to that user, and the reads of `tidemark_regions`, which need a session;
- * - a position query that is retried after the usual one has failed or was late (`core/write/commits.ts`,
+ * - a position query that is retried after the usual one has failed or was late (`modes/commits/commits.ts`,
  *   `core/execution/primary-access.ts`).
  */
 import type { Clock } from '../../../core/support/clock.ts'

@@ -7,7 +7,7 @@
  */
 
 import type { Position } from '../../../core/position/position.ts'
-import type { TokenStore } from '../../../core/store/token-store.ts'
+import type { TokenStore } from '../../../modes/sessions/store/token-store.ts'
 import {
   type PrimaryQuery,
   type TableSetUp,

@@ -1,8 +1,9 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
-import { entryOf, type ShownEntry } from '../../../core/commit-wait/entry.ts'
+
 import { isTooSkewed } from '../../../core/node/clock-skew.ts'
 import { LAG_DEFAULTS } from '../../../core/node/lag-limits.ts'
 import { duration } from '../../../core/support/duration.ts'
+import { entryOf, type ShownEntry } from '../../../modes/commit-wait/entry.ts'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.ts'
 import { entryProblems, keptOut } from './entry-findings.ts'
 

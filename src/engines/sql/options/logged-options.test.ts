@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Session } from '../../../core/session/session.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import { originOf } from './logged-options.ts'
 
 test.each([

@@ -1,7 +1,7 @@
 /** Carries a statement's entry of the log (`core/events/statement-log.ts`) in its options, to the code that sends it. */
 import { type LoggedStatement, statementLog } from '../../../core/events/statement-log.ts'
-import { routeOf } from '../../../core/session/route-of.ts'
-import type { Session } from '../../../core/session/session.ts'
+import { routeOf } from '../../../modes/sessions/session/route-of.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { StatementOptions } from './query-options.ts'
 
 /** The options of an internal query that takes the path of the application's statements. */

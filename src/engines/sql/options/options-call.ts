@@ -10,7 +10,7 @@ import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import { primary } from '../../../core/routing/primary.ts'
-import type { Session } from '../../../core/session/session.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { StatementOptions } from './query-options.ts'
 import { type Defaults, override, type RoutingOptions, withoutWeakening } from './routing-options.ts'
 

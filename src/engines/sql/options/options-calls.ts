@@ -2,7 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Executor } from '../../../core/database/executor.ts'
 import { COMMITTED } from '../../../core/routing/write-policy.ts'
-import type { Session } from '../../../core/session/session.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import { OptionsCall } from './options-call.ts'
 import type { Defaults, RoutingOptions } from './routing-options.ts'
 

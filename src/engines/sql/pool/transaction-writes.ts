@@ -5,8 +5,8 @@
  * if `db.background.run()` has sent it. The list and the statement log show it as such, and a warning gives the remedy.
  */
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Session } from '../../../core/session/session.ts'
 import type { Step, StepOutcome } from '../../../core/transaction/transaction-steps.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import { originOf } from '../options/logged-options.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { FrequentWrites } from '../send/frequent-writes.ts'

@@ -11,9 +11,9 @@
 
 import { withoutSettingValues } from '../../../core/events/without-setting-values.ts'
 import type { Scope } from '../../../core/execution/execution-context.ts'
-import type { ReadFacts } from '../../../core/session/request-needs.ts'
-import { routeOf } from '../../../core/session/route-of.ts'
-import type { Session } from '../../../core/session/session.ts'
+import type { ReadFacts } from '../../../modes/sessions/session/request-needs.ts'
+import { routeOf } from '../../../modes/sessions/session/route-of.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { TransactionModes } from '../statement/transaction-modes.ts'
 
 /** One route may have many paths. So each statement gets only a few lines. */

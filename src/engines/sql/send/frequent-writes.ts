@@ -3,7 +3,7 @@
  * same at any lag. `pool/transaction-writes.ts` keeps a transaction's statements until their commit.
  */
 import { type FrequentWrite, listedText, PrimaryStatements } from '../../../core/events/primary-statements.ts'
-import type { Session } from '../../../core/session/session.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { SqlClassified, SqlStatement } from '../statement/classified.ts'
 
 /** The rows of a bulk INSERT all look alike without their values, so a text is read only to the first row that ends after this. */

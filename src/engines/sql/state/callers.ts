@@ -3,8 +3,8 @@
  */
 import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Share } from '../../../core/fairness/pool-shares.ts'
-import type { Session } from '../../../core/session/session.ts'
 import { type IncomingRequest, IncomingRequests } from '../../../core/support/incoming-requests.ts'
+import type { Session } from '../../../modes/sessions/session/session.ts'
 import { listenerCall } from '../connections/repeated-set-up.ts'
 
 export interface Caller {

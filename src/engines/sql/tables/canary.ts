@@ -7,7 +7,7 @@
  * Each write puts the next number into the row, and no other process writes there. The canary reads only after the
  * write has succeeded. So a read that returns a smaller number has missed the write.
  *
- * With regions, each round also probes the replication from the other regions (`core/regions/region-lag.ts`).
+ * With regions, each round also probes the replication from the other regions (`modes/regions/region-lag.ts`).
  */
 
 import { randomBytes } from 'node:crypto'
@@ -15,7 +15,6 @@ import { hostname } from 'node:os'
 import { publish } from '../../../core/events/events.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Outcome } from '../../../core/events/outcome.ts'
-import type { RegionLagMeter } from '../../../core/regions/region-lag.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import { primary } from '../../../core/routing/primary.ts'
 import { singleReplica } from '../../../core/routing/single-replica.ts'
@@ -25,6 +24,7 @@ import { inBackground } from '../../../core/support/in-background.ts'
 import { FLAG, number } from '../../../core/support/kinds.ts'
 import { checkOptions, type Kinds, withDefaults } from '../../../core/support/options.ts'
 import { untilAborted } from '../../../core/support/until-aborted.ts'
+import type { RegionLagMeter } from '../../../modes/regions/region-lag.ts'
 import type { QueryOptions, StepOptions, TransactionOptions } from '../options/session-options.ts'
 import { tableName } from './table-name.ts'
 

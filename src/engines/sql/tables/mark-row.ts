@@ -1,11 +1,11 @@
-/** The row of `core/store/store-mark.ts` in an SQL table, as far as it is the same in all dialects. */
+/** The row of `modes/sessions/store/store-mark.ts` in an SQL table, as far as it is the same in all dialects. */
 import { hostname } from 'node:os'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import { Position } from '../../../core/position/position.ts'
-import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../../core/store/store-mark.ts'
 import type { Clock } from '../../../core/support/clock.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../../modes/sessions/store/store-mark.ts'
 import type { PrimaryQuery } from './table-token-store.ts'
 
 /** Each refused statement is a line in the server's log, so it is retried only after this time. */

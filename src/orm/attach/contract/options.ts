@@ -1,11 +1,11 @@
 /** The public types of the adapters. They name no driver, because an application has the types of only one. */
 import type { NodeStatus } from '../../../core/database/node-status.ts'
-import type { TokenStore } from '../../../core/store/token-store.ts'
 import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } from '../../../engines/sql/config.ts'
 import type { QueryOptions } from '../../../engines/sql/options/session-options.ts'
 import type { PublicTypes, SqlTidemark } from '../../../engines/sql/public-database.ts'
 import type { SqlSession } from '../../../engines/sql/public-session.ts'
 import type { CanarySession } from '../../../engines/sql/tables/canary.ts'
+import type { TokenStore } from '../../../modes/sessions/store/token-store.ts'
 
 /** On PostgreSQL, a `pg.Pool` is an address too. */
 type Address = string | NodeOptions | { readonly totalCount: number }

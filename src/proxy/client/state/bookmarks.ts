@@ -1,12 +1,12 @@
 /**
- * Tells the core which servers have answered a client, so that its reads never go backwards (`core/commit-wait/callers.ts`).
+ * Tells the core which servers have answered a client, so that its reads never go backwards (`modes/order/callers.ts`).
  * With commit wait that holds for the whole connection. With `eventual`, it holds within a transaction, and with
- * tokens also within a request (`core/read/request-order.ts`).
+ * tokens also within a request (`modes/order/request-order.ts`).
  */
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
 import type { ReadScope } from '../../../core/execution/execution-context.ts'
-import { requestBookmarkOf, requestSourceOf } from '../../../core/read/request-order.ts'
-import { Bookmark, type Source, sourceOf } from '../../../core/session/bookmark.ts'
+import { Bookmark, type Source, sourceOf } from '../../../modes/order/bookmark.ts'
+import { requestBookmarkOf, requestSourceOf } from '../../../modes/order/request-order.ts'
 import type { Context } from '../../backend/context.ts'
 import { STATUS } from '../../wire/index.ts'
 import type { Servers } from './servers.ts'

@@ -3,8 +3,8 @@
  * the session are the library's, so the same rules hold for joins, forged tokens, failovers and the needs of a request.
  */
 import { randomUUID } from 'node:crypto'
-import { Session } from '../../../core/session/session.ts'
-import type { History } from '../../../core/token/history.ts'
+import { Session } from '../../../modes/sessions/session/session.ts'
+import type { History } from '../../../modes/sessions/token/history.ts'
 import type { Context } from '../../backend/context.ts'
 import type { ServerConnection } from '../../backend/server-connection.ts'
 import { TOKEN } from '../../sql/own-settings.ts'

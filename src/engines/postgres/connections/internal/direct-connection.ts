@@ -3,7 +3,7 @@
  * migrations past a pooler.
  *
  * **The problem.** An entry belongs to a database session, and a pooler lends each session to many clients. A process behind
- * a pooler therefore has no entry, and holds each write for the whole bound (`core/commit-wait/in-sync.ts`). Nor can it prepare a
+ * a pooler therefore has no entry, and holds each write for the whole bound (`modes/commit-wait/in-sync.ts`). Nor can it prepare a
  * query, and planning a check for migrations costs the primary more than running it.
  *
  * **Why a second address is dangerous.** Writes go through the pooler, while fences would come from the `directUrl`. If that

@@ -1,0 +1,209 @@
+/**
+ * One caller's reads never go backwards. A caller is a session, a checked-out client, or a client of the proxy. The proxy's
+ * transactions follow this rule also without commit wait, and so do HTTP requests (`read/request-order.ts`).
+ *
+ * **The race.** With commit wait, a commit becomes visible on one server before the others have it. A page reads a post
+ * there, and then its author on another replica. Both servers satisfy the fence, and yet the author is missing.
+ *
+ * **The rule.** A replica may serve a caller if it has applied everything that the caller has read on *other* servers. Within
+ * one incarnation a server only moves forward, so staying on it needs no proof.
+ *
+ * **The ceiling.** A server's known position is only a lower bound on the rows that it returns. But no server is ahead of the
+ * primary's log, so any position query that is *sent after* the rows have arrived returns a position that includes them. That
+ * position is their *ceiling*. Commit wait sends such queries anyway, so a caller needs its own only if it changes servers
+ * before the next one.
+ *
+ * **Leaving the primary takes a wait.** Under steady writes, each read there raises the ceiling, and no replica ever has
+ * it at once. So a caller with many consecutive reads waits once for a replica. A caller that often needs the primary does not.
+ *
+ * **Known limit.** A failover may lose what the caller has seen. For a replica that is ahead of the primary, see `latest/held-commits.ts`.
+ */
+import type { Node } from '../../core/node/node.ts'
+import { Position } from '../../core/position/position.ts'
+import { entriesOf, type Fence, type FencePosition, splitPosition } from '../../core/routing/fence.ts'
+import { replicaTarget } from '../../core/routing/single-replica.ts'
+import { untilAborted } from '../../core/support/until-aborted.ts'
+import type { CommitWaitContext, PrimaryPositions } from '../commit-wait/context.ts'
+import { type Bookmark, type Ceiling, neededOn, type Seen, type Source } from './bookmark.ts'
+import { ReadPoolBookmarks } from './read-pool-bookmarks.ts'
+import { Spread } from './spread.ts'
+
+/** After this many consecutive reads, a wait for a replica is worthwhile. */
+const LONG_RUN = 3
+/** A caller waits twice the expected time, plus this much for the polls. */
+const SLACK_MS = 50
+/** After a failed wait, the caller does not wait again for this multiple of the wait's budget. */
+const BACKOFF_FACTOR = 10
+
+/** One read of a caller. */
+export interface CallerRead {
+  readonly bookmark: Bookmark
+  /** What the caller had seen when the read began. `undefined`: the read's fence is enough. */
+  seen: Seen | undefined
+  /** A ceiling that the read's fence includes. */
+  fenced: Ceiling | undefined
+  /** The replica that the caller leaves only to spread the load. */
+  leaves: Node | undefined
+}
+
+export class Callers {
+  readonly ofReadPool: ReadPoolBookmarks
+  readonly #context: CommitWaitContext
+  readonly #queries: PrimaryPositions
+  readonly #spread: Spread
+
+  constructor(context: CommitWaitContext, queries: PrimaryPositions) {
+    this.#context = context
+    this.#queries = queries
+    this.ofReadPool = new ReadPoolBookmarks(context)
+    this.#spread = new Spread(context.cluster)
+  }
+
+  /** Call it when a server's response has arrived, before the caller can act on it. */
+  saw(bookmark: Bookmark, source: Source): void {
+    bookmark.saw(source, this.#queries.upcoming)
+  }
+
+  /**
+   * Like {@link saw}, for a statement that needed the primary. `commit` is its position, and `before` is what the caller had
+   * seen when it sent the statement. If the caller has received no other response since, `commit` is a ceiling.
+   */
+  sawPrimary(bookmark: Bookmark, source: Source, commit?: Position, before?: Seen): void {
+    if (commit === undefined || commit.isZero || bookmark.seen !== before) this.saw(bookmark, source)
+    else bookmark.saw(source, { position: { ...splitPosition(commit), incarnation: source.incarnation } })
+
+    bookmark.lastRun = bookmark.run || bookmark.lastRun
+    bookmark.run = 0
+  }
+
+  /** Tracks a statement whose rows reach the caller before `response` settles. Until then, each of its rows counts as seen. */
+  stream<R>(bookmark: Bookmark | undefined, server: Source, response: Promise<R>): Promise<R> {
+    if (bookmark === undefined) return response
+
+    // The copy keeps concurrent streams from the same server apart.
+    const source = { ...server }
+    bookmark.streams ??= new Set()
+    bookmark.streams.add(source)
+
+    return response.finally(() => {
+      bookmark.streams?.delete(source)
+      this.saw(bookmark, source)
+    })
+  }
+
+  /** Begins a read. Without `isBound`, the rule does not apply: the caller only prefers its last replica. */
+  beginRead(bookmark: Bookmark, isBound: boolean): CallerRead {
+    if (bookmark.streams !== undefined) {
+      for (const source of bookmark.streams) {
+        // Waiting for a replica is useless while rows keep arriving.
+        bookmark.run = 0
+        bookmark.lastRun = 0
+        this.saw(bookmark, source)
+      }
+    }
+
+    bookmark.run++
+    return { bookmark, seen: isBound ? bookmark.seen : undefined, fenced: undefined, leaves: undefined }
+  }
+
+  /** Call it when the read has its fence, before the ladder chooses. */
+  prepare(read: CallerRead, fence: Fence): void {
+    const { bookmark } = read
+    const { clock, latestByTable } = this.#context
+
+    // This fence has the newest state of the read's tables, so the caller cannot have seen a newer one.
+    if (latestByTable && fence.isLatest && fence.incarnations === undefined) read.seen = undefined
+
+    const target = this.#spread.chooseMove(bookmark, fence, clock.now())
+    if (target === undefined) return
+    read.leaves = bookmark.replica
+    bookmark.replica = target
+  }
+
+  /** Whether a server that satisfies the read's fence has everything that the caller has seen. */
+  allows({ seen, fenced }: CallerRead, source: Source): boolean {
+    const needed = neededOn(source, seen)
+    if (needed === undefined || needed === fenced || source.node === this.#context.cluster.primary) return true
+
+    const position = this.positionOf(needed)
+    return position !== undefined && hasApplied(source.node, position)
+  }
+
+  /**
+   * Returns the fence with which a read starts over after {@link allows} has refused `source`. First waits for that replica,
+   * if that is worthwhile. `undefined`: the read needs the fence of `latest`. Rejects only when `signal` aborts.
+   */
+  async raise(read: CallerRead, source: Source, fence: Fence, signal: AbortSignal | undefined): Promise<Fence | undefined> {
+    const { bookmark, seen, leaves } = read
+    const { cluster, latestByTable } = this.#context
+    // `allows` refuses a server only if there is a ceiling that it lacks.
+    const needed = neededOn(source, seen)!
+    const coversAllSeen = needed === seen?.all
+    const isRecent = fence.kind === 'at' && fence.isLatest === true
+
+    // 1. Wait for the replica. Behind a balanced address, that helps only a caller whose own socket keeps it on one server.
+    const isWorthwhile = leaves !== undefined || Math.max(bookmark.run, bookmark.lastRun) >= LONG_RUN
+    const canHelp = !source.node.balanced || (source.incarnation !== undefined && coversAllSeen)
+    if (isRecent && isWorthwhile && canHelp) await this.wait(bookmark, source.node, needed, signal)
+
+    // 2. If the replica is still behind, cancel a move that was only meant to spread the load.
+    read.leaves = undefined
+    const hasCaughtUp = this.allows(read, source)
+    if (!hasCaughtUp && leaves !== undefined) {
+      bookmark.replica = leaves
+      return fence
+    }
+
+    // 3. Add the ceiling to the fence. If the new fence covers everything that the caller has seen, it is enough by itself.
+    const position = this.positionOf(needed)
+    const canJoin = isRecent && position !== undefined && cluster.isWritten(fence.lineage) && (hasCaughtUp || !latestByTable)
+    if (!canJoin || coversAllSeen) read.seen = undefined
+    read.fenced = needed
+
+    if (!canJoin) return undefined
+    return { ...fence, ...splitPosition(Position.of([...entriesOf(fence), ...entriesOf(position)])) }
+  }
+
+  /** Waits up to `limitMs` until `node` has applied the ceiling, unless it is expected to take longer. */
+  async wait(
+    bookmark: Bookmark,
+    node: Node,
+    ceiling: Ceiling,
+    signal: AbortSignal | undefined,
+    limitMs = this.#context.commitWaitMs ?? 0,
+  ): Promise<void> {
+    const { clock, cluster, router } = this.#context
+    if (clock.now() < bookmark.waitsFrom) return
+
+    // 1. Learn the ceiling's position.
+    if (this.positionOf(ceiling) === undefined) await this.query(ceiling, signal)
+    const position = this.positionOf(ceiling)
+    if (position === undefined || hasApplied(node, position)) return
+
+    // 2. Wait for the replica.
+    const { lineage, offset, others } = position
+    const expectedMs = node.balanced ? 0 : cluster.expectedWaitMs(node, lineage, offset, clock.now(), others)
+    const budgetMs = Math.min(limitMs, 2 * Math.max(expectedMs, bookmark.lagMs) + SLACK_MS)
+    if (expectedMs <= budgetMs) await router.waitingRoom.waitForAll(entriesOf(position), budgetMs, signal, replicaTarget(node.id))
+
+    // 3. Back off if it is still behind.
+    if (!hasApplied(node, position)) bookmark.waitsFrom = clock.now() + BACKOFF_FACTOR * budgetMs
+  }
+
+  /** Asks the primary for the ceiling's position. Another query may supply it meanwhile. */
+  async query(ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
+    const queried = await untilAborted(this.#queries.fetch(), signal)
+    if (this.positionOf(ceiling) === undefined) ceiling.position = queried
+  }
+
+  /** Ignores a position of an earlier primary, or from before a crash, because it says nothing about the current log. */
+  positionOf({ position }: Ceiling): FencePosition | undefined {
+    const { cluster } = this.#context
+    const isCurrent = position && position.incarnation === cluster.primary?.incarnation && cluster.isWritten(position.lineage)
+    return isCurrent ? position : undefined
+  }
+}
+
+function hasApplied(node: Node, position: FencePosition): boolean {
+  return !node.balanced && entriesOf(position).every(({ lineage, offset }) => node.position.hasApplied(lineage, offset))
+}
