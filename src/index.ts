@@ -1,7 +1,7 @@
 /** The main entry point `tidemark`: the parts that do not depend on the kind of database. */
 
 export type { Audience } from './core/database/audience.ts'
-export type { CanaryResult, Events, FailoverWaitState, RerouteReason } from './core/events/events.ts'
+export type { CanaryResult, Events, FailoverWaitState, RerouteReason, TokenRejection } from './core/events/events.ts'
 export type { FailoverLoss } from './core/events/failover-loss.ts'
 export type { HistogramSnapshot } from './core/events/histogram.ts'
 export type { Logger } from './core/events/operator-log.ts'
@@ -11,6 +11,7 @@ export type { FrequentWrite, PrimaryStatement } from './core/events/primary-stat
 export type { CanaryStats, Counts, Stats } from './core/events/stats.ts'
 export { LostWriteError, type LostWrites, NotArrivedError } from './core/execution/errors.ts'
 export type { Verdict } from './core/position/failover-verdict.ts'
+export type { Guarantee } from './core/position/guarantee.ts'
 export { Position } from './core/position/position.ts'
 export { NotReadyError, notReady, stale } from './core/routing/degrade.ts'
 export { type FastestOptions, fastest } from './core/routing/fastest.ts'
@@ -44,5 +45,3 @@ export type { Session } from './modes/sessions/session/public-session.ts'
 export type { SessionOptions } from './modes/sessions/session/session-options.ts'
 export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './modes/sessions/store/token-store.ts'
 export type { ConsistencyToken } from './modes/sessions/token/codec.ts'
-export type { Guarantee } from './modes/sessions/token/history.ts'
-export type { TokenRejection } from './modes/sessions/token/layout.ts'

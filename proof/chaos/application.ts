@@ -1,6 +1,7 @@
 /** The application of a chaos run. It stores keys and values over HTTP, and uses Tidemark like any other application. */
 import type { IncomingMessage } from 'node:http'
 import { LostWriteError, type LostWrites, NoPrimaryError } from '../../src/core/execution/errors.ts'
+import type { Guarantee } from '../../src/core/position/guarantee.ts'
 import { NotServedError } from '../../src/core/routing/not-served-error.ts'
 import type { PresetName } from '../../src/core/routing/presets.ts'
 import { COMMITTED } from '../../src/core/routing/write-policy.ts'
@@ -8,7 +9,6 @@ import { ConfigurationError } from '../../src/core/support/errors.ts'
 import { readYourWrites } from '../../src/http/node.ts'
 import type { SessionOptions, Tokens } from '../../src/modes/sessions/session/session.ts'
 import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
-import type { Guarantee } from '../../src/modes/sessions/token/history.ts'
 import { engineOf } from '../../src/verify/engines/index.ts'
 import {
   promisePool,

@@ -1,13 +1,14 @@
 /** Runs the actions of one request, and records their results. */
 
 import type { Outcome } from '../../src/core/events/outcome.ts'
+import { isTokenless } from '../../src/core/position/guarantee.ts'
 import type { Position } from '../../src/core/position/position.ts'
 import { SESSION_CACHE } from '../../src/core/routing/outcome-of.ts'
 import { TidemarkError } from '../../src/core/support/errors.ts'
 import type { FencedCache } from '../../src/modes/caches/fenced-cache.ts'
 import { GIVE_UP_MS } from '../../src/modes/sessions/store/mark-writer.ts'
 import { HOLD_MS } from '../../src/modes/sessions/store/store-mark.ts'
-import { allWrites, isTokenless } from '../../src/modes/sessions/token/history.ts'
+import { allWrites } from '../../src/modes/sessions/token/history.ts'
 import type { ReadValue, WrittenValue } from '../../src/testing/history/record.ts'
 import type { Simulation } from '../simulated/simulation.ts'
 import type { Row } from '../simulated/statements.ts'

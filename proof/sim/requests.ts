@@ -3,10 +3,11 @@
  * messages.
  */
 
+import { type Guarantee, isTokenless } from '../../src/core/position/guarantee.ts'
 import type { Position } from '../../src/core/position/position.ts'
 import { isMark, listItems, TOKEN_HEADER } from '../../src/http/protocol/carrier.ts'
 import type { HeaderReader } from '../../src/http/protocol/headers.ts'
-import { allWrites, type Guarantee, isTokenless } from '../../src/modes/sessions/token/history.ts'
+import { allWrites } from '../../src/modes/sessions/token/history.ts'
 import { act, type Overlooked } from './actions.ts'
 import type { AppSession } from './app-session.ts'
 import { copiesOf } from './copies.ts'

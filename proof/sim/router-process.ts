@@ -1,13 +1,13 @@
 /** One process of an application, with the real database, exchange and cache. A restart creates all of them again. */
 
 import type { Cluster } from '../../src/core/cluster/cluster.ts'
+import type { Guarantee } from '../../src/core/position/guarantee.ts'
 import type { Position } from '../../src/core/position/position.ts'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
 import { type HttpDatabase, tokenExchange } from '../../src/http/exchange.ts'
 import type { CacheStore } from '../../src/modes/caches/cache-store.ts'
 import { type FencedCache, fencedCache } from '../../src/modes/caches/fenced-cache.ts'
 import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
-import type { Guarantee } from '../../src/modes/sessions/token/history.ts'
 import type { SimulatedCluster } from '../simulated/cluster.ts'
 import type { ProcessClock } from '../simulated/process-clock.ts'
 import { SimulatedDatabase } from '../simulated/simulated-database.ts'

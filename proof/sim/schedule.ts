@@ -3,8 +3,8 @@
  * can run alone. A schedule is plain data, so that it can be shrunk, compared and printed.
  */
 
+import type { Guarantee } from '../../src/core/position/guarantee.ts'
 import type { PresetName } from '../../src/core/routing/presets.ts'
-import type { Guarantee } from '../../src/modes/sessions/token/history.ts'
 import type { NumberingOptions } from '../simulated/numbered-server.ts'
 
 export interface Schedule {

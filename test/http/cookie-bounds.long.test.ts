@@ -2,11 +2,11 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.ts'
+import { scopeIds } from '../../src/core/position/scope-id.ts'
 import { systemClock } from '../../src/core/support/clock.ts'
 import { MAX_CONCURRENT_READS, MAX_CONCURRENT_TOKENS } from '../../src/http/cookies/bursts.ts'
 import { tokenExchange } from '../../src/http/exchange.ts'
 import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../src/modes/sessions/token/history.ts'
-import { scopeIds } from '../../src/modes/sessions/token/scope.ts'
 import { cookieOf, isLastingLine, SECRET, TestDatabase } from './fixtures.ts'
 
 const at = (lsn: number) => Position.at('7000000000000000001/1', BigInt(lsn))

@@ -2,7 +2,7 @@
  * The schedule of a world with several regions that take writes. As with the other schedules, a seed determines all of it
  * before the run, and any part of the steps can run alone.
  */
-import type { Guarantee } from '../../../src/modes/sessions/token/history.ts'
+import type { Guarantee } from '../../../src/core/position/guarantee.ts'
 
 export interface RegionSchedule {
   readonly seed: number

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Guarantee } from '../../../src/modes/sessions/token/history.ts'
+import type { Guarantee } from '../../../src/core/position/guarantee.ts'
 import { Traveller } from './traveller.ts'
 
 function traveller(guarantee: Guarantee = 'read-your-writes', lost: readonly number[] = [], skipped?: number) {

@@ -3,7 +3,7 @@
  * see their own writes is a question about numbers, and this file needs to know nothing of positions.
  */
 
-import type { Guarantee } from '../../../src/modes/sessions/token/history.ts'
+import type { Guarantee } from '../../../src/core/position/guarantee.ts'
 import type { Grant } from '../excuses.ts'
 import type { RegionRule } from './rules.ts'
 

@@ -1,7 +1,8 @@
+import type { TokenRejection } from '../../core/events/events.ts'
 import type { Position, PositionEntry } from '../../core/position/position.ts'
 import { formatLsn } from '../../engines/postgres/server/lsn.ts'
 import { TokenCodec } from '../../modes/sessions/token/codec.ts'
-import { MAX_TOKEN_LENGTH, readLayout, TokenRejectedError, type TokenRejection } from '../../modes/sessions/token/layout.ts'
+import { MAX_TOKEN_LENGTH, readLayout, TokenRejectedError } from '../../modes/sessions/token/layout.ts'
 
 /** A position in a token. `system`, `timeline` and `lsn` are set only if the position is one of PostgreSQL. */
 export interface TokenPosition {

@@ -13,11 +13,11 @@
  * to.
  */
 
-import type { Guarantee } from '../../modes/sessions/token/history.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import { isUnfit, type KnownServer } from '../node/known-servers.ts'
 import type { Node } from '../node/node.ts'
+import type { Guarantee } from '../position/guarantee.ts'
 import { isTooOld } from '../routing/pick-replica.ts'
 import { FAR_BEHIND_MS, HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.ts'
 import { refusalOf } from './primaries.ts'

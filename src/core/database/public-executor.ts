@@ -1,9 +1,9 @@
 /** What the author of an engine sees of the executor. `executor.ts` implements it. */
 
 import type { Session } from '../../modes/sessions/session/public-session.ts'
-import type { TokenlessGuarantee } from '../../modes/sessions/token/history.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { Node } from '../node/node.ts'
+import type { TokenlessGuarantee } from '../position/guarantee.ts'
 import type { ReadOptions } from '../read/read-options.ts'
 import type { SendRead } from '../read/reads.ts'
 import type { Transaction } from '../transaction/public-transaction.ts'

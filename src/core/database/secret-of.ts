@@ -1,7 +1,7 @@
 /** Chooses the secret that signs a database's tokens. */
 import { randomBytes } from 'node:crypto'
 import { secretOrRandom } from '../../modes/sessions/token/codec.ts'
-import { isTokenless } from '../../modes/sessions/token/history.ts'
+import { isTokenless } from '../position/guarantee.ts'
 import type { DatabaseConfig } from './database-config.ts'
 
 /**

@@ -1,9 +1,9 @@
 /** The steps of `db.shareWrites()`. */
 
 import type { Session } from '../../modes/sessions/session/session.ts'
-import { isTokenless } from '../../modes/sessions/token/history.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
+import { isTokenless } from '../position/guarantee.ts'
 import { type Audience, keysOf } from './audience.ts'
 import type { Executor } from './executor.ts'
 

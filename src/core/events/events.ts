@@ -11,7 +11,6 @@
  * **Read in this order:** this file, `outcome.ts`, `stats.ts`, `operator-log.ts`.
  */
 import { channel } from 'node:diagnostics_channel'
-import type { TokenRejection } from '../../modes/sessions/token/layout.ts'
 import type { Verdict } from '../position/failover-verdict.ts'
 import type { FailoverLoss } from './failover-loss.ts'
 import type { Outcome } from './outcome.ts'
@@ -20,6 +19,10 @@ import type { Outcome } from './outcome.ts'
 interface About {
   readonly db: string
 }
+
+/** Why a token was rejected. */
+export type TokenRejection =
+  'malformed' | 'oversized' | 'unsupported-version' | 'unknown-key' | 'bad-signature' | 'other-user' | 'from-the-future'
 
 /** The name and payload of each event. */
 export interface Events {

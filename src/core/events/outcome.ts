@@ -1,5 +1,5 @@
 /** The outcome of a read: where it was served and what was guaranteed. */
-import type { Guarantee } from '../../modes/sessions/token/history.ts'
+import type { Guarantee } from '../position/guarantee.ts'
 import type { PrimaryReason } from './primary-reason.ts'
 
 /**

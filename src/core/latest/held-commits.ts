@@ -17,10 +17,10 @@
  * the end of the log that the primary has sent, which no replica can have passed.
  */
 
-import type { Guarantee } from '../../modes/sessions/token/history.ts'
 import type { EngineNode, LatestAnswer, Lease, ShownCommits } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
+import type { Guarantee } from '../position/guarantee.ts'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
 import { batched } from '../support/batched.ts'
 import { describeError } from '../support/describe-error.ts'

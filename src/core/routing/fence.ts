@@ -5,13 +5,13 @@
  * So a position from an older history must first be translated into the present one, or reported as possibly lost.
  */
 
-import type { Guarantee } from '../../modes/sessions/token/history.ts'
 import { type History, neededBy } from '../../modes/sessions/token/history.ts'
-import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Node } from '../node/node.ts'
 import type { Verdict } from '../position/failover-verdict.ts'
+import type { Guarantee } from '../position/guarantee.ts'
 import { Position, type PositionEntry } from '../position/position.ts'
+import type { ScopeId } from '../position/scope-id.ts'
 import { isLater, isPositionless } from '../position/timeline.ts'
 
 /**

@@ -1,8 +1,8 @@
 /** Counts the reads on the primary, and says whether one more may go there. `primary.ts` has the reasons for slots. */
 
-import { isTokenless } from '../../modes/sessions/token/history.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { type Caller, FairQueue, type HasRoom, hasFairShare, type Leave } from '../fairness/fair-queue.ts'
+import { isTokenless } from '../position/guarantee.ts'
 import type { Clock } from '../support/clock.ts'
 import { limitsPrimary, usesPrimary } from './primary.ts'
 import type { ReadRequest } from './walk.ts'

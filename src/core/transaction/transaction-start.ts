@@ -1,12 +1,12 @@
 /** What a `Transaction` is made from: its connection, and how the ladder has routed it. */
 
 import type { Bookmark } from '../../modes/order/bookmark.ts'
-import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import type { InFlight, Use } from '../execution/in-flight.ts'
 import { checkPrimary } from '../execution/node-errors.ts'
+import type { ScopeId } from '../position/scope-id.ts'
 import { Reroute } from '../routing/reroute.ts'
 import type { TransactionLink } from './transaction-steps.ts'
 

@@ -2,13 +2,13 @@
 
 import type { Session as PublicSession } from '../../modes/sessions/session/public-session.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
-import type { TokenlessGuarantee } from '../../modes/sessions/token/history.ts'
-import type { ScopeId } from '../../modes/sessions/token/scope.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Lease } from '../execution/engine.ts'
 import type { Share } from '../fairness/pool-shares.ts'
+import type { TokenlessGuarantee } from '../position/guarantee.ts'
 import type { Position } from '../position/position.ts'
+import type { ScopeId } from '../position/scope-id.ts'
 import type { WritePolicy } from '../routing/write-policy.ts'
 import type { Consequences } from '../write/consequences.ts'
 

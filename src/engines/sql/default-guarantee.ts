@@ -3,7 +3,7 @@
  * chooses a guarantee, and writing `latest` out changes nothing.
  */
 import type { DatabaseConfig } from '../../core/database/database-config.ts'
-import type { Guarantee } from '../../modes/sessions/token/history.ts'
+import type { Guarantee } from '../../core/position/guarantee.ts'
 
 type ModeOptions = Pick<DatabaseConfig, 'guarantee' | 'secret'> & { readonly store?: unknown }
 

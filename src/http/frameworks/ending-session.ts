@@ -3,7 +3,7 @@
  * write there, so it stays out of the request's session. Most responses send no statement there, and never open this session.
  */
 import type { ServerResponse } from 'node:http'
-import { isTokenless } from '../../modes/sessions/token/history.ts'
+import { isTokenless } from '../../core/position/guarantee.ts'
 import type { HttpDatabase, RequestSession } from '../exchange.ts'
 
 /** Returns a function that runs work in that session. */

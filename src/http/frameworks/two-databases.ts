@@ -2,7 +2,7 @@
  * Checks and links two database objects whose middlewares handle one request. Two ORMs, or two database users, on one database must
  * accept each other's tokens, or a write through one is missed by the next read through the other. Databases on different clusters must not.
  */
-import { isTokenless } from '../../modes/sessions/token/history.ts'
+import { isTokenless } from '../../core/position/guarantee.ts'
 import type { Exchange, HttpDatabase, RequestSession } from '../exchange.ts'
 import { addPeer } from '../response/peer-sessions.ts'
 

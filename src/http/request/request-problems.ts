@@ -12,10 +12,10 @@
 
 import { hash } from 'node:crypto'
 import { type Events, publish } from '../../core/events/events.ts'
+import { isTokenless } from '../../core/position/guarantee.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
 import { OPT_IN } from '../../modes/sessions/session/request-needs.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
-import { isTokenless } from '../../modes/sessions/token/history.ts'
 import { tokenName } from '../protocol/carrier.ts'
 import type { HeaderReader } from '../protocol/headers.ts'
 import { describeRequest, type HttpRequestFacts, type RequestLine } from './request-facts.ts'

@@ -34,7 +34,9 @@
  */
 
 import { type Events, publish } from '../../core/events/events.ts'
+import { isTokenless } from '../../core/position/guarantee.ts'
 import { Position } from '../../core/position/position.ts'
+import { scopeIds } from '../../core/position/scope-id.ts'
 import { type Clock, systemClock } from '../../core/support/clock.ts'
 import { CLOCK, number, SCOPE, TIMEOUT } from '../../core/support/kinds.ts'
 import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.ts'
@@ -42,8 +44,7 @@ import { settleWithin } from '../../core/support/settle-within.ts'
 import type { Session } from '../sessions/session/public-session.ts'
 import { optInOf, type ReadFacts } from '../sessions/session/request-needs.ts'
 import type { Session as SessionImpl } from '../sessions/session/session.ts'
-import { allWrites, isTokenless, neededBy } from '../sessions/token/history.ts'
-import { scopeIds } from '../sessions/token/scope.ts'
+import { allWrites, neededBy } from '../sessions/token/history.ts'
 import type { CacheStore } from './cache-store.ts'
 
 /** A session that can make a copy of itself with `fork()`. The sessions of all database engines can. */

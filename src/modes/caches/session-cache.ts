@@ -15,6 +15,7 @@
 import { LRUCache } from 'lru-cache'
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Position } from '../../core/position/position.ts'
+import type { ScopeId } from '../../core/position/scope-id.ts'
 import { isPresent } from '../../core/routing/fence.ts'
 import { type CacheEntry, defineRung, type Rung } from '../../core/routing/ladder.ts'
 import { pickReplica } from '../../core/routing/pick-replica.ts'
@@ -23,7 +24,6 @@ import { type Clock, systemClock, type Timer } from '../../core/support/clock.ts
 import { MAX_ENTRIES, number } from '../../core/support/kinds.ts'
 import { checkOptions } from '../../core/support/options.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
-import type { ScopeId } from '../sessions/token/scope.ts'
 
 const DEFAULT_TTL_MS = 10_000
 

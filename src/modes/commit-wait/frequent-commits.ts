@@ -6,11 +6,11 @@
  * - With sessions, a GET that commits keeps its client's next reads on the primary.
  */
 import type { OperatorLog } from '../../core/events/operator-log.ts'
+import { isTokenless } from '../../core/position/guarantee.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
 import type { RequestFacts } from '../sessions/session/request-needs.ts'
 import { routeOf } from '../sessions/session/route-of.ts'
 import type { Session } from '../sessions/session/session.ts'
-import { isTokenless } from '../sessions/token/history.ts'
 
 /** A route is logged at this number of commits in one request, and again whenever the number doubles. */
 const MANY_COMMITS = 5

@@ -6,11 +6,11 @@ import type { ExecutionContext } from '../../core/execution/execution-context.ts
 import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../../core/execution/position-of-writer.ts'
 import type { Node } from '../../core/node/node.ts'
 import { MAX_OFFSET, Position } from '../../core/position/position.ts'
+import type { ScopeId } from '../../core/position/scope-id.ts'
 import type { WritePolicy } from '../../core/routing/write-policy.ts'
 import { settleWithin } from '../../core/support/settle-within.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'
 import type { Session } from '../sessions/session/session.ts'
-import type { ScopeId } from '../sessions/token/scope.ts'
 import { acknowledge, isReportedAsFailed, throwUnreached } from './acknowledgement.ts'
 
 /** How a commit was sent, and whether the server acknowledged it. */

@@ -1,5 +1,5 @@
+import { isTokenless } from '../../core/position/guarantee.ts'
 import { guaranteeOf } from '../../engines/sql/default-guarantee.ts'
-import { isTokenless } from '../../modes/sessions/token/history.ts'
 import type { Attachment } from './attachment.ts'
 import type { AttachOptions } from './contract/options.ts'
 

@@ -1,5 +1,5 @@
 import type { PrimaryStatements } from '../../core/events/primary-statements.ts'
-import type { TokenlessGuarantee } from '../../modes/sessions/token/history.ts'
+import type { TokenlessGuarantee } from '../../core/position/guarantee.ts'
 import type { Login } from '../login/open-server.ts'
 import type { Catalogs } from './catalogs.ts'
 import type { Connector, ProxyDatabase } from './connector.ts'

@@ -3,8 +3,8 @@
  * proxies share nothing.
  */
 import type pg from 'pg'
+import type { TokenlessGuarantee } from '../../core/position/guarantee.ts'
 import { loadDriver } from '../../engines/postgres/driver/driver.ts'
-import type { TokenlessGuarantee } from '../../modes/sessions/token/history.ts'
 import { openProxy, type RunningProxy } from '../../proxy/open-proxy.ts'
 import type { Client, Path, Seen } from '../path.ts'
 import { QUERY_TIMEOUT_MS } from '../raw-nodes.ts'

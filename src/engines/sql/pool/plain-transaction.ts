@@ -10,7 +10,7 @@
  */
 
 import type { Outcome } from '../../../core/events/outcome.ts'
-import { isTokenless } from '../../../modes/sessions/token/history.ts'
+import { isTokenless } from '../../../core/position/guarantee.ts'
 import type { BeginDeferral } from '../send/begin-deferral.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import { joinModes, suitsStandby, type TransactionModes } from '../statement/transaction-modes.ts'

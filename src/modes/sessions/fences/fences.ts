@@ -10,11 +10,11 @@ import type { ExecutionContext } from '../../../core/execution/execution-context
 import { positionOfWriter } from '../../../core/execution/position-of-writer.ts'
 import type { PrimaryAccess } from '../../../core/execution/primary-access.ts'
 import type { Position } from '../../../core/position/position.ts'
+import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { type Fence, fenceOf, keptOf } from '../../../core/routing/fence.ts'
 import { endAppliedRedirect } from '../session/redirect-floor.ts'
 import type { Session } from '../session/session.ts'
 import { neededBy } from '../token/history.ts'
-import type { ScopeId } from '../token/scope.ts'
 import { withFloor } from './floors.ts'
 
 export class Fences<L extends Lease, N extends EngineNode<L>> {

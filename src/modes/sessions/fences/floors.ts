@@ -4,13 +4,14 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { Node } from '../../../core/node/node.ts'
 import { originPart, timelineIn } from '../../../core/position/executed.ts'
+import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position, PositionEntry } from '../../../core/position/position.ts'
+import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { splitTimeline } from '../../../core/position/timeline.ts'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../../../core/routing/fence.ts'
 import { isReadable } from '../../../core/routing/pick-replica.ts'
 import type { CausalHistory } from '../session/causal-history.ts'
-import { type Guarantee, neededBy } from '../token/history.ts'
-import type { ScopeId } from '../token/scope.ts'
+import { neededBy } from '../token/history.ts'
 
 /** A floor and a replica's lag both come from polls, so each is a little out of date. */
 const LAG_MARGIN_MS = 5_000

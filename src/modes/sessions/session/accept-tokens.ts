@@ -1,9 +1,11 @@
 /** Checks the tokens that a session is given, and combines the positions of the accepted ones. */
+
+import type { TokenRejection } from '../../../core/events/events.ts'
 import { publish } from '../../../core/events/events.ts'
 import { MAX_OFFSET } from '../../../core/position/position.ts'
 import type { ConsistencyToken, TokenCodec, TokenOptions } from '../token/codec.ts'
 import { allWrites, EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.ts'
-import { type TokenContent, TokenRejectedError, type TokenRejection } from '../token/layout.ts'
+import { type TokenContent, TokenRejectedError } from '../token/layout.ts'
 import { type OtherUserToken, otherUserFloor, withWritesSeen } from './other-user-floor.ts'
 import { joinRedirects, type Redirect, redirectOf } from './redirect-floor.ts'
 

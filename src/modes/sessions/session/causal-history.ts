@@ -6,6 +6,7 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import { incarnationPart } from '../../../core/position/executed.ts'
 import { MAX_OFFSET, Position, type PositionEntry } from '../../../core/position/position.ts'
+import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { translate } from '../../../core/routing/fence.ts'
 import {
   allWrites,
@@ -19,7 +20,6 @@ import {
   someTimeline,
   UNCERTAIN_HISTORY,
 } from '../token/history.ts'
-import type { ScopeId } from '../token/scope.ts'
 import { type FloorContext, Floors } from './floors.ts'
 import type { Redirect } from './redirect-floor.ts'
 

@@ -6,13 +6,13 @@
  * differs from what was received, and the response brings a new token.
  */
 import { DEFAULT_NAME, publish } from '../../../core/events/events.ts'
+import { isTokenless } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { ConsistencyToken } from '../token/codec.ts'
 import {
   allWrites,
   EMPTY_HISTORY,
   type History,
-  isTokenless,
   joinHistories,
   sameHistory,
   UNCERTAIN_HISTORY,

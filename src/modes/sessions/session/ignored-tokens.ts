@@ -1,8 +1,9 @@
 /** Tells the operator when a session ignores a token by a mistake of the program. Its reads may then be old in silence. */
+
+import type { TokenRejection } from '../../../core/events/events.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
+import { type Guarantee, isTokenless } from '../../../core/position/guarantee.ts'
 import { describeValue } from '../../../core/support/describe-value.ts'
-import { type Guarantee, isTokenless } from '../token/history.ts'
-import type { TokenRejection } from '../token/layout.ts'
 import type { SessionOptions } from './session-options.ts'
 
 const OTHER_SECRET =

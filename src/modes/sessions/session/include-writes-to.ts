@@ -1,10 +1,10 @@
 /** Makes a session's reads depend on the writes that others have shared for an object. */
 
+import type { Guarantee } from '../../../core/position/guarantee.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { OBJECT_NAME } from '../../../core/support/object-name.ts'
 import { checkOptions } from '../../../core/support/options.ts'
 import { keyOfObject } from '../store/shared-writes.ts'
-import type { Guarantee } from '../token/history.ts'
 import type { CausalHistory } from './causal-history.ts'
 import { ObjectFloor } from './object-floor.ts'
 import type { ReadNeeds } from './request-needs.ts'

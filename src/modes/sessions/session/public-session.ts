@@ -1,11 +1,12 @@
 /** What an application sees of a session. `session.ts` implements it. */
 
 import type { Outcome } from '../../../core/events/outcome.ts'
+import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import type { WritePolicy } from '../../../core/routing/write-policy.ts'
 import type { ConsistencyToken } from '../token/codec.ts'
-import type { Guarantee, History } from '../token/history.ts'
+import type { History } from '../token/history.ts'
 import type { Freshness } from './freshness.ts'
 import type { LastWrite } from './last-write.ts'
 import type { SessionOptions } from './session-options.ts'

@@ -14,9 +14,10 @@
  * **Known limit.** Two hosts can issue the same token, if their clocks show the same millisecond. The earlier one's floor counts.
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { TokenCodec } from '../token/codec.ts'
-import { type Guarantee, type History, neededBy } from '../token/history.ts'
+import { type History, neededBy } from '../token/history.ts'
 
 const MAX_CLOCK_SKEW_MS = 60_000
 

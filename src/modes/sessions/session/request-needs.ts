@@ -21,7 +21,7 @@
  * `http/request/request-facts.ts` takes the facts from HTTP.
  */
 import type { Precaution } from '../../../core/events/primary-reason.ts'
-import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../token/history.ts'
+import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../../../core/position/guarantee.ts'
 
 /** What an adapter knows of a request. */
 export interface RequestFacts {

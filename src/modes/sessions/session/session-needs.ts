@@ -1,7 +1,8 @@
 /** Keeps what the application and the request ask of a session. `request-needs.ts` says what follows for a read. */
+
+import { type Guarantee, isTokenless } from '../../../core/position/guarantee.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
-import { type Guarantee, isTokenless } from '../token/history.ts'
 import type { RequestFacts, SessionFacts } from './request-needs.ts'
 import type { SessionOptions } from './session-options.ts'
 import type { SharedBySessions } from './shared-by-sessions.ts'

@@ -1,9 +1,9 @@
+import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { Clock } from '../../../core/support/clock.ts'
 import type { SharedWrites } from '../store/shared-writes.ts'
 import type { StoredPositions } from '../store/stored-positions.ts'
 import type { TokenCodec } from '../token/codec.ts'
-import type { Guarantee } from '../token/history.ts'
 import type { IgnoredTokens } from './ignored-tokens.ts'
 import type { PositionAfter } from './timed-floor.ts'
 

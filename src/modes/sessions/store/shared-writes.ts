@@ -11,7 +11,7 @@
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import { Position } from '../../../core/position/position.ts'
-import { scopeId } from '../token/scope.ts'
+import { scopeId } from '../../../core/position/scope-id.ts'
 import { ShareQueue } from './share-queue.ts'
 import { NO_ANSWER, type StoredPositions } from './stored-positions.ts'
 

@@ -7,34 +7,12 @@
  *
  * **Read in this order:** this file, `codec.ts`, `layout.ts`, `scope.ts`, `overflow.ts`.
  */
+
+import type { Guarantee } from '../../../core/position/guarantee.ts'
 import { MAX_OFFSET, Position } from '../../../core/position/position.ts'
+import type { ScopeId } from '../../../core/position/scope-id.ts'
 import type { Clock } from '../../../core/support/clock.ts'
-import type { Marks, ScopeId } from './scope.ts'
-import { boundMarks, joinMarks, sameMarks } from './scope.ts'
-
-/** What a session requires of its reads: see docs/guarantees.md#choose-a-guarantee. */
-export type Guarantee =
-  /** The session sees everything that it has written. */
-  | 'read-your-writes'
-  /** Read-your-writes, and in addition a read never sees an older state than an earlier read of the same session. */
-  | 'monotonic-reads'
-  /**
-   * A read sees every commit that the primary acknowledged before the read began, whoever wrote it. It needs no token.
-   * With several regions, that is the primary of this process's region.
-   */
-  | 'latest'
-  /**
-   * A read sees every write that any process acknowledged with commit wait before the read began, and all other commits
-   * after `commitWaitMs`. It needs neither a token nor a position query, because writes wait for the replicas instead.
-   */
-  | 'commit-wait'
-
-/** The guarantees that hold for the writes of all users, and so need no session and no token. */
-export type TokenlessGuarantee = Extract<Guarantee, 'latest' | 'commit-wait'>
-
-export function isTokenless(guarantee: string | undefined): guarantee is TokenlessGuarantee {
-  return guarantee === 'latest' || guarantee === 'commit-wait'
-}
+import { boundMarks, joinMarks, type Marks, sameMarks } from './scope.ts'
 
 export interface History {
   /** A position that includes every write of the session, except for writes recorded in `marks`. All reads must see it. */

@@ -21,13 +21,15 @@
  * primary. If it ignored them, it could ignore a write that the session must see.
  */
 
+import type { TokenRejection } from '../../../core/events/events.ts'
 import { MAX_TIMELINE_BYTES, Position, type PositionEntry } from '../../../core/position/position.ts'
+import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { splitTimeline } from '../../../core/position/timeline.ts'
 import { TidemarkError } from '../../../core/support/errors.ts'
 import { RecentMap } from '../../../core/support/recent-map.ts'
 import { allWrites, type History, UNCERTAIN_HISTORY, withMarks } from './history.ts'
 import { placeholdersFor } from './overflow.ts'
-import { joinMarks, type Marks, type ScopeId } from './scope.ts'
+import { joinMarks, type Marks } from './scope.ts'
 
 export const TOKEN_VERSION = 1
 export const SIGNATURE_BYTES = 16
@@ -71,10 +73,6 @@ const SECTION_READS = 2
 const SECTION_MARKS = 3
 const SECTION_LATE = 4
 const MARK_BYTES = 13
-
-/** Why a token was rejected. */
-export type TokenRejection =
-  'malformed' | 'oversized' | 'unsupported-version' | 'unknown-key' | 'bad-signature' | 'other-user' | 'from-the-future'
 
 /**
  * A token was rejected. Only `TokenCodec` and {@link readLayout} throw this error. A request instead continues as if it had

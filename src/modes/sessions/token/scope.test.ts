@@ -2,11 +2,12 @@ import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { SECRET, T1, T2 } from '../../../../test/core/fixtures.ts'
 import { Position } from '../../../core/position/position.ts'
+import { scopeId, scopeIds } from '../../../core/position/scope-id.ts'
 import { VirtualClock } from '../../../core/support/virtual-clock.ts'
 import { TokenCodec } from './codec.ts'
 import { allWrites, EMPTY_HISTORY, type History, joinHistories, mapHistory, neededBy, sameHistory } from './history.ts'
 import { MAX_TOKEN_LENGTH } from './layout.ts'
-import { boundMarks, joinMarks, MAX_MARKS, type Marks, sameMarks, scopeId, scopeIds } from './scope.ts'
+import { boundMarks, joinMarks, MAX_MARKS, type Marks, sameMarks } from './scope.ts'
 
 const codec = new TokenCodec({ secret: SECRET, clock: new VirtualClock() })
 const at = (offset: number | bigint, timeline = T1) => Position.at(timeline, BigInt(offset))
