@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { patched } from '../sim/mutants/mutated-tree.ts'
+import { patched } from '../sim/mutants/patch.ts'
 import { MUTANTS } from './index.ts'
 import type { SourceMutant } from './mutant.ts'
 import { MutatingVitest } from './mutating-vitest.ts'

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { patched } from '../sim/mutants/mutated-tree.ts'
+import { patched } from '../sim/mutants/patch.ts'
 import { MUTANTS } from './index.ts'
 
 test('each mutant has a name of its own, still applies to the source, and names a file of tests', () => {

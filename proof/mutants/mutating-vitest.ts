@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import type { TestError } from 'vitest'
 import { createVitest, type TestCase, type Vitest } from 'vitest/node'
-import { patched } from '../sim/mutants/mutated-tree.ts'
+import { patched } from '../sim/mutants/patch.ts'
 import type { SourceMutant } from './mutant.ts'
 
 /** `late`: the test has failed only by running out of time, also in `expect.poll`. */

@@ -1,6 +1,4 @@
 import { readFileSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { EXIT } from '../../src/cli/command.ts'
 import { UsageError } from '../../src/cli/errors.ts'
 import { table } from '../../src/cli/table.ts'
@@ -19,12 +17,9 @@ export async function runMutantsAndReport(settings: MutantSettings, terminal: Te
   if (chosen.length === 0) {
     throw new UsageError(`there is no mutant '${only}'; there are ${MUTANTS.map(({ name }) => name).join(', ')}`)
   }
-  const compiled = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
   const likely: Record<string, number> = JSON.parse(readFileSync(LIKELY_SEEDS, 'utf8'))
   let done = 0
   const reports = await runMutants(chosen, {
-    compiled,
-    temporary: join(dirname(compiled), 'mutants'),
     from,
     maxSeeds: seeds,
     ops,

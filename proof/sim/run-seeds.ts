@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { setFlagsFromString } from 'node:v8'
 import { Worker } from 'node:worker_threads'
 import type { Focus } from './focus.ts'
+import type { PatchedSources } from './mutants/patch.ts'
 import { type Coverage, type SeedReport, Tally } from './seed-report.ts'
 import { SLOT, type WorkerInput, type WorkerMessage } from './worker-protocol.ts'
 
@@ -14,8 +15,8 @@ export interface RunOptions {
   readonly jobs: number
   /** Runs only the seeds that match. Default: all. */
   readonly focus?: Focus | undefined
-  /** The compiled `worker.js` to run. Default: the one of this tree. */
-  readonly worker?: URL
+  /** A mutant's sources, which the threads load instead of the files. */
+  readonly sources?: PatchedSources
   /** The run ends after this many failed seeds. Default: no limit. */
   readonly maxFailures?: number
   readonly signal?: AbortSignal
@@ -29,6 +30,8 @@ export interface RunReport {
   readonly failures: readonly SeedReport[]
   readonly coverage: Coverage
 }
+
+const WORKER = new URL('./start-worker.ts', import.meta.url)
 
 /** A seed takes less than a second. It hangs when the process has used this much CPU time meanwhile, however busy the machine. */
 const STUCK_MS = 120_000
@@ -45,7 +48,7 @@ const YOUNG_MB = 32
 
 /** Runs the seeds until all are done or enough have failed. Rejects with the seed's number if a thread dies or a seed hangs. */
 export async function runSeeds(options: RunOptions): Promise<RunReport> {
-  const { from, seeds, ops, jobs, maxFailures = Number.POSITIVE_INFINITY, signal, onProgress } = options
+  const { from, seeds, ops, jobs, focus, sources, maxFailures = Number.POSITIVE_INFINITY, signal, onProgress } = options
   const shared = new SharedArrayBuffer(4 * (SLOT.first + jobs))
   const board = new Int32Array(shared)
   const tally = new Tally()
@@ -66,10 +69,9 @@ export async function runSeeds(options: RunOptions): Promise<RunReport> {
   setFlagsFromString(`--initial-old-space-size=${Math.floor(OLD_MB / jobs)}`)
   setFlagsFromString(`--min-semi-space-size=${YOUNG_MB}`)
   setFlagsFromString(`--max-semi-space-size=${YOUNG_MB}`)
-  const file = options.worker ?? new URL('./worker.js', import.meta.url)
   const threads = Array.from({ length: jobs }, (_, slot) => {
-    const workerData: WorkerInput = { from, seeds, ops, maxFailures, focus: options.focus, shared, slot }
-    return watch(new Worker(file, { workerData }), () => Atomics.load(board, SLOT.first + slot), take)
+    const workerData: WorkerInput = { from, seeds, ops, maxFailures, focus, sources, shared, slot }
+    return watch(new Worker(WORKER, { workerData }), () => Atomics.load(board, SLOT.first + slot), take)
   })
   try {
     await Promise.all(threads.map(({ done }) => done))

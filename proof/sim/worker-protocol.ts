@@ -1,5 +1,6 @@
 /** The messages between a run and its threads. */
 import type { Focus } from './focus.ts'
+import type { PatchedSources } from './mutants/patch.ts'
 import type { Coverage, SeedReport } from './seed-report.ts'
 
 /** Indices in the shared memory of all threads. Each slot is a 32-bit integer. */
@@ -24,6 +25,7 @@ export interface WorkerInput {
   readonly maxFailures: number
   /** Runs only the seeds that match. */
   readonly focus: Focus | undefined
+  readonly sources: PatchedSources | undefined
   readonly shared: SharedArrayBuffer
   readonly slot: number
 }

@@ -1,7 +1,4 @@
-/**
- * One thread of a run. It takes the next free seed, runs it and reports the result, until no seed is left or the run stops.
- * Mutants load a copy of this file from their own patched tree.
- */
+/** One thread of a run. It takes the next free seed, runs it and reports the result, until no seed is left or the run stops. */
 import { parentPort, threadId, workerData } from 'node:worker_threads'
 import { playSeed } from './play-seed.ts'
 import { Tally } from './seed-report.ts'

@@ -1,14 +1,11 @@
 /** The simulator itself: a short run, determinism, shrinking, and mutants that must not be patched in vain. */
 import { execFile } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { drawSchedule } from '../../proof/sim/draw-schedule.ts'
 import { EXPECTED, neverHappened } from '../../proof/sim/expected-coverage.ts'
 import { isInFocus } from '../../proof/sim/focus.ts'
 import { MUTANTS } from '../../proof/sim/mutants/index.ts'
-import { MutatedTree, patched } from '../../proof/sim/mutants/mutated-tree.ts'
 import { parseSimOptions } from '../../proof/sim/options.ts'
 import { playSchedule } from '../../proof/sim/play-schedule.ts'
 import { Tally } from '../../proof/sim/seed-report.ts'
@@ -21,7 +18,6 @@ import {
   worldsToPlay,
 } from '../../proof/sim/seed-worlds.ts'
 import { UsageError } from '../../src/cli/errors.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
 
 const OPS = 120
 
@@ -148,19 +144,6 @@ describe('the command line', () => {
 })
 
 describe('mutants', () => {
-  const edit = { file: 'a.js', find: 'x > 1', replace: '$&' }
-
-  test('a patch takes the place of its line, as it stands', () => {
-    expect(patched('if (x > 1) y()', edit, 'm')).toBe('if ($&) y()')
-  })
-
-  test.each([
-    ['x > 2', '0 times'],
-    ['x > 1 || x > 1', '2 times'],
-  ])('a patch whose line is not there once fails, and names itself: %j', (source, times) => {
-    expect(() => patched(source, edit, 'some-mutant')).toThrow(`some-mutant patches a line of a.js that occurs ${times}`)
-  })
-
   test('there are enough, each with a name of its own and something to say', () => {
     expect(MUTANTS.length).toBeGreaterThanOrEqual(25)
     expect(new Set(MUTANTS.map(({ name }) => name)).size).toBe(MUTANTS.length)
@@ -181,39 +164,13 @@ describe('mutants', () => {
         ).toBe(true)
     }
   })
-
-  test('nothing is left behind when a patch does not apply', () => {
-    const directory = mkdtempSync(join(mkTemporary(), 'tree-'))
-    try {
-      writeFileSync(join(directory, 'a.js'), 'nothing of the kind')
-      const mutant = { name: 'some-mutant', breaks: 'something', edits: [edit] }
-      expect(() => new MutatedTree(directory, join(directory, 'copies'), mutant)).toThrow('some-mutant')
-      expect(readdirSync(directory)).toEqual(['a.js'])
-    } finally {
-      rmSync(directory, { recursive: true })
-    }
-  })
 })
 
-describe('compiled', () => {
-  let tree: string
+describe('as a program', () => {
   const sim = async (...args: readonly string[]) => {
-    const { stdout } = await promisify(execFile)(process.execPath, [join(tree, 'proof', 'sim', 'main.js'), ...args])
+    const { stdout } = await promisify(execFile)(process.execPath, ['proof/sim/main.ts', ...args])
     return stdout
   }
-  beforeAll(async () => {
-    tree = await compiledTree()
-  })
-
-  test('every patch applies to the tree as it is compiled now', () => {
-    for (const { name, edits } of MUTANTS) {
-      const files = new Map<string, string>()
-      for (const each of edits) {
-        const source = files.get(each.file) ?? readFileSync(join(tree, each.file), 'utf8')
-        files.set(each.file, patched(source, each, name))
-      }
-    }
-  })
 
   test('the same seed gives the same history byte for byte, in any process', async () => {
     const args = ['--seed', '12', '--ops', String(OPS), '--json']
@@ -247,9 +204,3 @@ describe('compiled', () => {
     expect(report.mutants).toMatchObject([{ name: 'signature-not-checked', rule: 'forged-tokens-refused', caught: true }])
   })
 })
-
-function mkTemporary(): string {
-  const directory = join(import.meta.dirname, '..', '..', '.tmp')
-  mkdirSync(directory, { recursive: true })
-  return directory
-}

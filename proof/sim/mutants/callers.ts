@@ -7,12 +7,12 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
-    file: 'src/modes/order/read-order.js',
+    file: 'src/modes/order/read-order.ts',
     find: 'this.#callers.allows(ofCaller, source)',
     replace: 'true',
   }),
   mutant('trusts-an-earlier-position', 'a position from before an answer counts as including that answer', {
-    file: 'src/modes/order/callers.js',
+    file: 'src/modes/order/callers.ts',
     find: 'this.#queries.upcoming',
     replace: '{ position: this.#queries.known }',
   }),
@@ -20,7 +20,7 @@ export const CALLER_MUTANTS: readonly Mutant[] = [
     name: 'request-goes-back',
     breaks: 'with sessions, a request may use any server that satisfies the fence',
     edits: [
-      { file: 'src/modes/order/request-order.js', find: 'beginRead(bookmark, isBound)', replace: 'beginRead(bookmark, false)' },
+      { file: 'src/modes/order/request-order.ts', find: 'beginRead(bookmark, isBound)', replace: 'beginRead(bookmark, false)' },
     ],
     focus: { pages: true },
   },

@@ -1,9 +1,9 @@
 /** Mutants of commit wait. */
 import type { Edit, Mutant } from './mutant.ts'
 
-const WRITER = 'src/modes/commit-wait/commit-wait.js'
-const READER = 'src/modes/commit-wait/recent-fences.js'
-const TRANSACTION = 'src/core/transaction/transaction.js'
+const WRITER = 'src/modes/commit-wait/commit-wait.ts'
+const READER = 'src/modes/commit-wait/recent-fences.ts'
+const TRANSACTION = 'src/core/transaction/transaction.ts'
 const WAITS = 'this.onPrimary && record.mustWait'
 
 function mutant(name: string, breaks: string, ...edits: Edit[]): Mutant {
@@ -18,20 +18,20 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
     {
       file: READER,
       find: 'if (samples.push(sample)',
-      replace: `const { clock } = this.#context;
-        const leftMs = sample.sent.at + this.#boundMs - clock.now();
-        if (leftMs <= 0) return;
-        clock.setTimer(() => { sample.isOver = true }, leftMs);
+      replace: `const { clock } = this.#context
+        const leftMs = sample.sent.at + this.#boundMs - clock.now()
+        if (leftMs <= 0) return
+        clock.setTimer(() => { sample.isOver = true }, leftMs)
         if (samples.push(sample)`,
     },
   ),
   mutant('ages-from-the-answer', 'the age of a position counts from its arrival, and not from the query', {
     file: READER,
-    find: 'incarnations },\n                sent,',
+    find: 'incarnations },\n        sent,',
     replace: 'incarnations }, sent: momentOf(this.#context.clock),',
   }),
   mutant('ignores-restarts', 'a position from before the restart of a replica counts for its new incarnation', {
-    file: 'src/core/routing/fence.js',
+    file: 'src/core/routing/fence.ts',
     find: 'incarnations.get(node) === node.incarnation',
     replace: 'incarnations.has(node)',
   }),
@@ -46,14 +46,14 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
     replace: `${WAITS} && !effect.isUndone`,
   }),
   mutant('skips-errors', 'the error of a single write is not held, although the write may be committed', {
-    file: 'src/core/write/writes.js',
-    find: 'await held;',
+    file: 'src/core/write/writes.ts',
+    find: 'await held',
     replace: '',
   }),
   mutant('skips-unreachable-replicas', 'a writer does not wait for a replica that it cannot reach', {
-    file: 'src/modes/commit-wait/awaited-replicas.js',
-    find: '#everyAwaited(holds) {',
-    replace: '#everyAwaited(given) { const holds = node => !node.usable || given(node);',
+    file: 'src/modes/commit-wait/awaited-replicas.ts',
+    find: '#everyAwaited(holds: (node: Node) => boolean): boolean {',
+    replace: '#everyAwaited(given) { const holds = node => !node.usable || given(node)',
   }),
   mutant('ends-with-the-waiting-room', 'a hold ends when the waiting room is full or closed', {
     file: WRITER,

@@ -1,8 +1,8 @@
 /** Mutants of the simulated engine: rules 1 and 2. */
 import type { Mutant } from './mutant.ts'
 
-const STATEMENTS = 'proof/simulated/statements.js'
-const ANSWERS = 'proof/simulated/position-answers.js'
+const STATEMENTS = 'proof/simulated/statements.ts'
+const ANSWERS = 'proof/simulated/position-answers.ts'
 
 export const ENGINE_MUTANTS: readonly Mutant[] = [
   {
@@ -11,9 +11,9 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: STATEMENTS,
-        find: "const written = lease.connection.request({ kind: 'write', values, asyncCommit });\n        const captured = plan.capture ? capture(lease) : undefined;",
+        find: "const written = lease.connection.request({ kind: 'write', values, asyncCommit })\n    const captured = plan.capture ? capture(lease) : undefined",
         replace:
-          "const captured = plan.capture ? capture(lease) : undefined;\n        const written = lease.connection.request({ kind: 'write', values, asyncCommit });",
+          "const captured = plan.capture ? capture(lease) : undefined\n    const written = lease.connection.request({ kind: 'write', values, asyncCommit })",
       },
     ],
   },
@@ -29,8 +29,8 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: ANSWERS,
-        find: 'const inSegment = Number(insert % BigInt(segmentSize));',
-        replace: 'return insert;\n    const inSegment = Number(insert % BigInt(segmentSize));',
+        find: 'const inSegment = Number(insert % BigInt(segmentSize))',
+        replace: 'return insert\n  const inSegment = Number(insert % BigInt(segmentSize))',
       },
     ],
   },
@@ -45,8 +45,8 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: ANSWERS,
-        find: "const mayBeInFlight = role === 'replica' && (row.received === null || row.received > applied);",
-        replace: 'const mayBeInFlight = false;',
+        find: "const mayBeInFlight = role === 'replica' && (row.received === null || row.received > applied)",
+        replace: 'const mayBeInFlight = false',
       },
     ],
     focus: { latePositions: true, monotonic: true },
@@ -57,11 +57,11 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: STATEMENTS,
-        find: 'return await SENDERS[form](lease, keys);',
-        replace: `if (form !== 'checked') return await SENDERS[form](lease, keys);
-        const other = await target.acquired(undefined, signal);
-        const answer = await SENDERS[form](other, keys).finally(() => other.release());
-        return { ...answer, result: await rowsOf(lease, keys) };`,
+        find: 'return await SENDERS[form](lease, keys)',
+        replace: `if (form !== 'checked') return await SENDERS[form](lease, keys)
+        const other = await target.acquired(undefined, signal)
+        const answer = await SENDERS[form](other, keys).finally(() => other.release())
+        return { ...answer, result: await rowsOf(lease, keys) }`,
       },
     ],
     focus: { balanced: true },

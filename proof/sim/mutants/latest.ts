@@ -1,18 +1,18 @@
 /** Mutants of the guarantee `latest`. */
 import type { Mutant } from './mutant.ts'
 
-const QUERIES = 'src/core/latest/position-queries.js'
-const MARKS = 'src/core/latest/table-marks.js'
-const UNREAD = 'src/core/latest/unread-commits.js'
-const FOLLOWER = 'src/core/latest/log-follower.js'
-const NODE = 'proof/simulated/simulated-node.js'
+const QUERIES = 'src/core/latest/position-queries.ts'
+const MARKS = 'src/core/latest/table-marks.ts'
+const UNREAD = 'src/core/latest/unread-commits.ts'
+const FOLLOWER = 'src/core/latest/log-follower.ts'
+const NODE = 'proof/simulated/simulated-node.ts'
 const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ended'
 
 export const LATEST_MUTANTS: readonly Mutant[] = [
   {
     name: 'latest-joins-a-question',
     breaks: 'a read joins a query that was sent before the read arrived',
-    edits: [{ file: QUERIES, find: 'this.#next ??= ', replace: 'if (this.#sent) return this.#sent;\n        this.#next ??= ' }],
+    edits: [{ file: QUERIES, find: 'this.#next ??= ', replace: 'if (this.#sent) return this.#sent\n    this.#next ??= ' }],
     focus: { latest: 'plain' },
   },
   {
@@ -45,9 +45,9 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: QUERIES,
-        find: 'const { primary } = cluster;',
+        find: 'const { primary } = cluster',
         replace:
-          "const primary = this.asked = this.asked?.health.reachable && this.asked.role === 'primary' ? this.asked : cluster.primary;",
+          "const primary = this.asked = this.asked?.health.reachable && this.asked.role === 'primary' ? this.asked : cluster.primary",
       },
       { file: QUERIES, find: 'primary?.usable !== true', replace: 'primary?.health.reachable !== true' },
       { file: QUERIES, find: 'writesOf(seen)', replace: 'writesOf(seen) && cluster.timeline' },
@@ -71,9 +71,7 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
   {
     name: 'latest-forgets-an-unread-commit',
     breaks: 'a commit counts as unread only for the first answer that shows it',
-    edits: [
-      { file: UNREAD, find: 'if (ended === undefined)', replace: 'this.#positions.clear();\n        if (ended === undefined)' },
-    ],
+    edits: [{ file: UNREAD, find: 'if (ended === undefined)', replace: 'this.#positions.clear()\n    if (ended === undefined)' }],
     focus: { latest: 'by table', world: { asyncCommit: true } },
   },
   {

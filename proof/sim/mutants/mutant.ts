@@ -13,7 +13,7 @@ export interface Mutant {
 }
 
 export interface Edit {
-  /** The compiled file, relative to the compiled tree. */
+  /** The source file, relative to the project's root. */
   readonly file: string
   /** The text to replace. It must occur exactly once. */
   readonly find: string

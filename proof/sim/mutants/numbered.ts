@@ -1,14 +1,14 @@
 /** Mutants of the rules for servers that number their commits. */
 import type { Mutant } from './mutant.ts'
 
-const REPLICA_GTIDS = 'src/core/gtid/replica-gtids.js'
-const TERM = 'src/core/gtid/term.js'
+const REPLICA_GTIDS = 'src/core/gtid/replica-gtids.ts'
+const TERM = 'src/core/gtid/term.ts'
 
 export const NUMBERED_MUTANTS: readonly Mutant[] = [
   {
     name: 'highest-number-is-applied',
     breaks: 'the highest number that a replica has applied counts for all smaller ones, despite a gap',
-    edits: [{ file: 'proof/simulated/numbered-server.js', find: 'this.#shown.unbroken', replace: 'this.#shown.highest' }],
+    edits: [{ file: 'proof/simulated/numbered-server.ts', find: 'this.#shown.unbroken', replace: 'this.#shown.highest' }],
     focus: { numbered: 'gaps' },
   },
   {
@@ -23,7 +23,7 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: TERM, find: 'this.isOwn(uuid) ? this.first : this.last', replace: 'this.last' },
       {
-        file: 'src/core/gtid/former-incarnations.js',
+        file: 'src/core/gtid/former-incarnations.ts',
         find: 'least(term.keptOf(uuid), limits.get(uuid))',
         replace: 'term.keptOf(uuid)',
       },
@@ -39,7 +39,7 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
   {
     name: 'second-timeline-ignored',
     breaks: 'a replica opens a fence with several timelines when it has reached the first one',
-    edits: [{ file: 'src/core/routing/fence.js', find: 'fence.others === undefined ||', replace: 'true ||' }],
+    edits: [{ file: 'src/core/routing/fence.ts', find: 'fence.others === undefined ||', replace: 'true ||' }],
     focus: { numbered: true },
   },
 ]

@@ -1,9 +1,9 @@
 /** Mutants of the code for several regions that take writes. */
 import type { Mutant } from './mutant.ts'
 
-const GATE = 'src/core/execution/request-gate.js'
-const TABLE = 'proof/simulated/region-table.js'
-const ARRIVING = 'const arriving = session && regions?.before(session, !mayWrite);'
+const GATE = 'src/core/execution/request-gate.ts'
+const TABLE = 'proof/simulated/region-table.ts'
+const ARRIVING = 'const arriving = session && regions?.before(session, !mayWrite)'
 const focus = { regions: true }
 
 export const REGION_MUTANTS: readonly Mutant[] = [
@@ -18,10 +18,10 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'after a failover, the first row of the new history is written after its first writes',
     edits: [
       {
-        file: 'src/modes/regions/own-log.js',
-        find: 'let begun = this.#begun.get(timeline);',
+        file: 'src/modes/regions/own-log.ts',
+        find: 'let begun = this.#begun.get(timeline)',
         replace:
-          'this.#open.add(timeline);\n        this.#clock.setTimer(() => void this.#begin(timeline), 100, { keepAlive: true });\n        return undefined;\n        let begun;',
+          'this.#open.add(timeline)\n    this.#clock.setTimer(() => void this.#begin(timeline), 100, { keepAlive: true })\n    return undefined\n    let begun',
       },
     ],
     focus,
@@ -31,7 +31,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'a replica serves what has arrived on the primary, although the replica does not have it yet',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.js',
+        file: 'src/modes/sessions/session/causal-history.ts',
         find: 'joinHistories(own, { ...EMPTY_HISTORY, writes: here })',
         replace: 'own',
       },
@@ -42,8 +42,8 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     name: 'arrivals-kept-over-a-failover',
     breaks: 'what has arrived in a region counts as arrived after a failover there',
     edits: [
-      { file: 'src/modes/regions/arrivals.js', find: "here.offsetIn(present ?? '') !== undefined && ", replace: '' },
-      { file: 'src/modes/sessions/session/causal-history.js', find: 'here.offsetIn(timeline) !== undefined', replace: 'true' },
+      { file: 'src/modes/regions/arrivals.ts', find: "here.offsetIn(present ?? '') !== undefined && ", replace: '' },
+      { file: 'src/modes/sessions/session/causal-history.ts', find: 'here.offsetIn(timeline) !== undefined', replace: 'true' },
     ],
     focus,
   },
@@ -54,7 +54,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
       {
         file: GATE,
         find: ARRIVING,
-        replace: 'const arriving = mayWrite ? undefined : session && regions?.before(session, true);',
+        replace: 'const arriving = mayWrite ? undefined : session && regions?.before(session, true)',
       },
     ],
     focus,
@@ -64,8 +64,8 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: "a write that did not wait long enough for its user's other writes tells nobody",
     edits: [
       {
-        file: 'src/modes/sessions/fences/fences.js',
-        find: 'session.causal.beforeWrite(hasAll);',
+        file: 'src/modes/sessions/fences/fences.ts',
+        find: 'session.causal.beforeWrite(hasAll)',
         replace: '',
       },
     ],
@@ -76,7 +76,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'a user on a new device counts as one who has written in no other region',
     edits: [
       {
-        file: 'src/modes/sessions/session/client-tokens.js',
+        file: 'src/modes/sessions/session/client-tokens.ts',
         find: 'const isUnsure = uncertain || isOnNewDevice',
         replace: 'const isUnsure = false',
       },
@@ -88,7 +88,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'with monotonic reads, a session need not see what other regions have shown it of third ones',
     edits: [
       {
-        file: 'src/modes/regions/regions.js',
+        file: 'src/modes/regions/regions.ts',
         find: "(session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))",
         replace: 'false',
       },

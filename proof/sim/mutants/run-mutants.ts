@@ -1,9 +1,7 @@
 /** Runs seeds on each mutant until a rule catches it. */
-import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import { runSeeds } from '../run-seeds.ts'
 import type { Mutant } from './mutant.ts'
-import { MutatedTree } from './mutated-tree.ts'
+import { type PatchedSources, patchedSources } from './patch.ts'
 
 export interface MutantReport {
   readonly name: string
@@ -15,10 +13,6 @@ export interface MutantReport {
 }
 
 export interface MutantOptions {
-  /** The directory of the compiled tree. */
-  readonly compiled: string
-  /** The directory for temporary copies. It must be inside the project. */
-  readonly temporary: string
   readonly from: number
   /** If a mutant survives this many seeds, it counts as not caught. */
   readonly maxSeeds: number
@@ -36,39 +30,24 @@ export interface MutantOptions {
 
 /** Returns the reports in the order of `mutants`. If a change does not apply, rejects before it runs any seed. */
 export async function runMutants(mutants: readonly Mutant[], options: MutantOptions): Promise<readonly MutantReport[]> {
-  const trees = plant(mutants, options)
-  try {
-    const reports: MutantReport[] = []
-    let next = 0
-    const take = async () => {
-      for (let index = next++; index < mutants.length; index = next++) {
-        options.signal?.throwIfAborted()
-        reports[index] = await run(mutants[index]!, trees[index]!, options)
-      }
+  const patches = mutants.map(patchedSources)
+  const reports: MutantReport[] = []
+  let next = 0
+  const take = async () => {
+    for (let index = next++; index < mutants.length; index = next++) {
+      options.signal?.throwIfAborted()
+      reports[index] = await run(mutants[index]!, patches[index]!, options)
     }
-    await Promise.all(Array.from({ length: options.jobs }, take))
-    return reports
-  } finally {
-    for (const tree of trees) tree.remove()
   }
+  await Promise.all(Array.from({ length: options.jobs }, take))
+  return reports
 }
 
-function plant(mutants: readonly Mutant[], { compiled, temporary }: MutantOptions): MutatedTree[] {
-  const trees: MutatedTree[] = []
-  try {
-    for (const mutant of mutants) trees.push(new MutatedTree(compiled, temporary, mutant))
-    return trees
-  } catch (error) {
-    for (const tree of trees) tree.remove()
-    throw error
-  }
-}
-
-async function run(mutant: Mutant, tree: MutatedTree, options: MutantOptions): Promise<MutantReport> {
+async function run(mutant: Mutant, sources: PatchedSources, options: MutantOptions): Promise<MutantReport> {
   const { name } = mutant
   const likely = options.likely?.[name]
-  let found = likely === undefined ? undefined : await search(mutant, tree, { ...options, from: likely, maxSeeds: 1 })
-  if (found?.failure === undefined) found = await search(mutant, tree, options)
+  let found = likely === undefined ? undefined : await search(mutant, sources, { ...options, from: likely, maxSeeds: 1 })
+  if (found?.failure === undefined) found = await search(mutant, sources, options)
   const { failure, seeds } = found
   const report = { name, rule: failure?.violations[0]?.rule ?? '', caught: failure !== undefined, seeds }
   options.onReport?.(report, failure?.seed)
@@ -76,14 +55,13 @@ async function run(mutant: Mutant, tree: MutatedTree, options: MutantOptions): P
 }
 
 /** Finds the first seed that fails with the mutant, and not without it. */
-async function search({ focus }: Mutant, tree: MutatedTree, options: MutantOptions) {
+async function search({ focus }: Mutant, sources: PatchedSources, options: MutantOptions) {
   const { maxSeeds, ops, signal } = options
-  const worker = pathToFileURL(join(tree.directory, 'proof', 'sim', 'worker.js'))
   const common = { ops, jobs: 1, maxFailures: 1, ...(signal && { signal }) }
   let from = options.from
   let played = 0
   while (played < maxSeeds) {
-    const { seeds, failures } = await runSeeds({ ...common, from, seeds: maxSeeds - played, focus, worker })
+    const { seeds, failures } = await runSeeds({ ...common, from, seeds: maxSeeds - played, focus, sources })
     played += seeds
     const [failure] = failures
     if (failure === undefined) break

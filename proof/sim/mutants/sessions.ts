@@ -7,8 +7,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'after a COMMIT without an answer, the session is not in doubt',
     edits: [
       {
-        file: 'src/modes/commits/commits.js',
-        find: 'session.causal.doubt(timeline, acknowledged);',
+        file: 'src/modes/commits/commits.ts',
+        find: 'session.causal.doubt(timeline, acknowledged)',
         replace: '',
       },
     ],
@@ -18,9 +18,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'the later of two positions counts, not the greater one',
     edits: [
       {
-        file: 'src/core/position/position.js',
-        find: 'if (this.includes(other))\n            return this;',
-        replace: 'if (!other.isZero && other.entries.length === this.entries.length)\n            return other;',
+        file: 'src/core/position/position.ts',
+        find: 'if (this.includes(other)) return this',
+        replace: 'if (!other.isZero && other.entries.length === this.entries.length) return other',
       },
     ],
   },
@@ -29,10 +29,10 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a token expires after 200 ms',
     edits: [
       {
-        file: 'src/modes/sessions/token/codec.js',
-        find: 'return content;',
+        file: 'src/modes/sessions/token/codec.ts',
+        find: 'return content',
         replace:
-          'return content.issuedAt < this.#clock.wallNow() - 200 ? { ...content, history: { ...content.history, writes: content.history.reads } } : content;',
+          'return content.issuedAt < this.#clock.wallNow() - 200 ? { ...content, history: { ...content.history, writes: content.history.reads } } : content',
       },
     ],
   },
@@ -41,9 +41,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a response replaces all tokens of the client, even those that the server never saw',
     edits: [
       {
-        file: 'src/http/client/token-set.js',
-        find: 'this.#tokens.set(name, token);\n        this.#attempt(',
-        replace: 'this.#tokens.clear();\n        this.#tokens.set(name, token);\n        this.#attempt(',
+        file: 'src/http/client/token-set.ts',
+        find: 'this.#tokens.set(name, token)\n    this.#attempt(',
+        replace: 'this.#tokens.clear()\n    this.#tokens.set(name, token)\n    this.#attempt(',
       },
     ],
   },
@@ -52,7 +52,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a token with a wrong signature is accepted',
     edits: [
       {
-        file: 'src/modes/sessions/token/codec.js',
+        file: 'src/modes/sessions/token/codec.ts',
         find: 'if (!timingSafeEqual(Buffer.from(key.signer.signed(bytes)), Buffer.from(token)))',
         replace: 'if (false)',
       },
@@ -63,7 +63,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a user can present the token of another user',
     edits: [
       {
-        file: 'src/modes/sessions/token/codec.js',
+        file: 'src/modes/sessions/token/codec.ts',
         find: '!timingSafeEqual(bind(key, options.boundTo), content.binding)',
         replace: 'false',
       },
@@ -74,8 +74,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'if the token store fails or does not know a user, the user counts as one without writes',
     edits: [
       {
-        file: 'src/modes/sessions/session/session-store.js',
-        find: 'this.#isUnknownToStore = position === undefined;\n            this.#allowForUnstoredWrites();',
+        file: 'src/modes/sessions/session/session-store.ts',
+        find: 'this.#isUnknownToStore = position === undefined\n      this.#allowForUnstoredWrites()',
         replace: '',
       },
     ],
@@ -84,18 +84,18 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'unknown-user-has-not-written',
     breaks: 'a known user without a token counts as one without writes',
-    edits: [{ file: 'src/modes/sessions/session/client-tokens.js', find: 'return isCertain ?', replace: 'return true ?' }],
+    edits: [{ file: 'src/modes/sessions/session/client-tokens.ts', find: 'return isCertain ?', replace: 'return true ?' }],
     focus: { store: false },
   },
   {
     name: 'fork-forgets-a-floor',
     breaks: "a fork has the positions of its origin, but not the token store's floor",
     edits: [
-      { file: 'src/modes/sessions/session/floors.js', find: 'fork.#ofStore = this.#ofStore;', replace: '' },
+      { file: 'src/modes/sessions/session/floors.ts', find: 'fork.#ofStore = this.#ofStore', replace: '' },
       {
-        file: 'src/modes/sessions/session/causal-history.js',
-        find: 'fork.#history = this.#history;',
-        replace: 'fork.#history = this.#own;',
+        file: 'src/modes/sessions/session/causal-history.ts',
+        find: 'fork.#history = this.#history',
+        replace: 'fork.#history = this.#own',
       },
     ],
     focus: { store: true, copies: true, faults: ['store-cut'] },
@@ -105,8 +105,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a session does not get the positions of a session that it merges',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.js',
-        find: 'this.#includePositions(other, other.#grewAt);',
+        file: 'src/modes/sessions/session/causal-history.ts',
+        find: 'this.#includePositions(other, other.#grewAt)',
         replace: '',
       },
     ],
@@ -117,9 +117,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a write is acknowledged before the store has its position',
     edits: [
       {
-        file: 'src/modes/commits/commits.js',
-        find: 'return session.wrote(position, scopes, acknowledged && !isPending);',
-        replace: 'void session.wrote(position, scopes);\n            return undefined;',
+        file: 'src/modes/commits/commits.ts',
+        find: 'return session.wrote(position, scopes, acknowledged && !isPending)',
+        replace: 'void session.wrote(position, scopes)\n      return undefined',
       },
     ],
     focus: { store: true },
@@ -129,7 +129,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a write after the switch point of its history is lost without a report',
     edits: [
       {
-        file: 'src/core/routing/outcome-of.js',
+        file: 'src/core/routing/outcome-of.ts',
         find: "const possiblyLost = fence.kind === 'possibly-lost' ||",
         replace: "const possiblyLost = (fence.kind === 'possibly-lost' && false) ||",
       },
@@ -141,9 +141,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a read also settles doubts that began while it was running',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.js',
-        find: 'const current = doubts === this.#doubts;',
-        replace: 'const current = true;',
+        file: 'src/modes/sessions/session/causal-history.ts',
+        find: 'const current = doubts === this.#doubts',
+        replace: 'const current = true',
       },
     ],
     focus: { store: false },
@@ -152,23 +152,23 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'settled-by-an-old-position',
     breaks: 'a session in doubt is settled by an old position of the primary, from before the session began',
     edits: [
-      { file: 'src/modes/sessions/fences/settle-by-primary.js', find: 'monitor.poll(primary)', replace: 'Promise.resolve()' },
-      { file: 'src/modes/sessions/fences/settle-by-primary.js', find: 'primary.position.locatedAt >= since', replace: 'true' },
+      { file: 'src/modes/sessions/fences/settle-by-primary.ts', find: 'monitor.poll(primary)', replace: 'Promise.resolve()' },
+      { file: 'src/modes/sessions/fences/settle-by-primary.ts', find: 'primary.position.locatedAt >= since', replace: 'true' },
     ],
   },
   {
     name: 'scope-needs-nothing',
     breaks: 'a read of a scope does not wait for the writes of that scope',
-    edits: [{ file: 'src/modes/sessions/token/history.js', find: 'needed = needed.join(mark);', replace: 'needed = needed;' }],
+    edits: [{ file: 'src/modes/sessions/token/history.ts', find: 'needed = needed.join(mark)', replace: 'needed = needed' }],
   },
   {
     name: 'unscoped-read-ignores-scopes',
     breaks: 'an unscoped read does not wait for writes with scopes',
     edits: [
       {
-        file: 'src/modes/sessions/token/history.js',
-        find: 'let needed = scopes === undefined ? allWrites(history) : history.writes;',
-        replace: 'let needed = history.writes;',
+        file: 'src/modes/sessions/token/history.ts',
+        find: 'let needed = scopes === undefined ? allWrites(history) : history.writes',
+        replace: 'let needed = history.writes',
       },
     ],
   },
@@ -177,8 +177,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'reads do not wait for the positions that the session has read before',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.js',
-        find: 'this.join({ ...EMPTY_HISTORY, reads: position });',
+        file: 'src/modes/sessions/session/causal-history.ts',
+        find: 'this.join({ ...EMPTY_HISTORY, reads: position })',
         replace: '',
       },
     ],
@@ -188,7 +188,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a value that was read before an invalidation enters the shared cache after it',
     edits: [
       {
-        file: 'src/modes/caches/fenced-cache.js',
+        file: 'src/modes/caches/fenced-cache.ts',
         find: 'there !== undefined && readAt.includes(there) ?',
         replace: 'true ?',
       },
@@ -197,21 +197,21 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'shared-cache-not-fenced',
     breaks: 'the shared cache serves a value that is older than the session’s writes',
-    edits: [{ file: 'src/modes/caches/fenced-cache.js', find: 'positionOf(entry)?.includes(needed)', replace: 'true' }],
+    edits: [{ file: 'src/modes/caches/fenced-cache.ts', find: 'positionOf(entry)?.includes(needed)', replace: 'true' }],
   },
   {
     name: 'session-cache-by-key-only',
     breaks: "the session cache ignores the author, so every user gets an author's own values",
     edits: [
       {
-        file: 'src/modes/caches/session-cache.js',
-        find: 'return this.#byAuthor.get(author)?.entries.get(key);',
-        replace: "return this.#of('').entries.get(key);",
+        file: 'src/modes/caches/session-cache.ts',
+        find: 'return this.#byAuthor.get(author)?.entries.get(key)',
+        replace: "return this.#of('').entries.get(key)",
       },
       {
-        file: 'src/modes/caches/session-cache.js',
-        find: 'const { entries } = this.#of(author);',
-        replace: "const { entries } = this.#of('');",
+        file: 'src/modes/caches/session-cache.ts',
+        find: 'const { entries } = this.#of(author)',
+        replace: "const { entries } = this.#of('')",
       },
     ],
   },
@@ -219,9 +219,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'session-cache-not-fenced',
     breaks: "the session cache serves a value that is older than the author's last write",
     edits: [
-      { file: 'src/modes/caches/own-values.js', find: 'shows(entry, needed) && ', replace: '' },
+      { file: 'src/modes/caches/own-values.ts', find: 'shows(entry, needed) && ', replace: '' },
       {
-        file: 'src/modes/caches/session-cache.js',
+        file: 'src/modes/caches/session-cache.ts',
         find: 'if (position === undefined || entry.position.includes(position))',
         replace: 'if (false)',
       },
@@ -231,7 +231,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'wait-without-deadline',
     breaks: 'a read waits for replication without a deadline',
     edits: [
-      { file: 'src/core/cluster/waiting-room.js', find: 'budgetMs, { keepAlive: true }', replace: '1e9, { keepAlive: true }' },
+      { file: 'src/core/cluster/waiting-room.ts', find: 'budgetMs, { keepAlive: true }', replace: '1e9, { keepAlive: true }' },
     ],
   },
 ]

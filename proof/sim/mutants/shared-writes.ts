@@ -1,9 +1,9 @@
 /** Mutants of `db.shareWrites()` and `session.includeWritesTo()`. */
 import type { Mutant } from './mutant.ts'
 
-const STORE = 'src/modes/sessions/store/shared-writes.js'
-const FLOOR = 'src/modes/sessions/session/object-floor.js'
-const PENDING = 'src/modes/sessions/fences/pending-shares.js'
+const STORE = 'src/modes/sessions/store/shared-writes.ts'
+const FLOOR = 'src/modes/sessions/session/object-floor.ts'
+const PENDING = 'src/modes/sessions/fences/pending-shares.ts'
 
 function mutant(name: string, breaks: string, file: string, find: string, replace: string): Mutant {
   return { name, breaks, edits: [{ file, find, replace }], focus: { sharedWrites: true } }
@@ -20,15 +20,15 @@ export const SHARED_WRITE_MUTANTS: readonly Mutant[] = [
   mutant(
     'commit-shares-nothing',
     'a call inside a transaction has no effect at its commit',
-    'src/core/transaction/transaction.js',
+    'src/core/transaction/transaction.ts',
     'mayHavePublished(step.statement, effect, answer)',
     'false',
   ),
   mutant(
     'commit-does-not-await-share',
     'a commit resolves before its writes are shared',
-    'src/core/transaction/transaction.js',
-    'await sharing;',
+    'src/core/transaction/transaction.ts',
+    'await sharing',
     ';',
   ),
   mutant(
@@ -49,8 +49,8 @@ export const SHARED_WRITE_MUTANTS: readonly Mutant[] = [
     'unknown-object-needs-nothing',
     'an object that the store has forgotten may be read from any replica',
     STORE,
-    'void this.#renew(key, found ?? Position.zero);',
-    'return Position.zero;',
+    'void this.#renew(key, found ?? Position.zero)',
+    'return Position.zero',
   ),
   mutant(
     'objects-ignore-the-mark',

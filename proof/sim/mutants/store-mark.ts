@@ -2,15 +2,15 @@
 import type { Focus } from '../focus.ts'
 import type { Mutant } from './mutant.ts'
 
-const WRITER = 'src/modes/sessions/store/mark-writer.js'
-const READER = 'src/modes/sessions/store/mark-reader.js'
+const WRITER = 'src/modes/sessions/store/mark-writer.ts'
+const READER = 'src/modes/sessions/store/mark-reader.ts'
 const focus: Focus = { store: true, faults: ['store-cut'] }
 
 export const STORE_MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'unstored-write-sets-no-mark',
     breaks: 'a write that the token store lacks is acknowledged without a mark',
-    edits: [{ file: 'src/modes/sessions/store/stored-positions.js', find: 'await this.#writer?.cover();', replace: '' }],
+    edits: [{ file: 'src/modes/sessions/store/stored-positions.ts', find: 'await this.#writer?.cover()\n', replace: '\n' }],
     focus,
   },
   {

@@ -1,9 +1,9 @@
 /** Mutants of the decision which server is the primary. */
 import type { Mutant } from './mutant.ts'
 
-const FILE = 'src/core/failover/choose-primary.js'
+const FILE = 'src/core/failover/choose-primary.ts'
 
-const WATCH = 'src/core/database/watch.js'
+const WATCH = 'src/core/database/watch.ts'
 
 export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
@@ -23,7 +23,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a stray takes over when the primary becomes silent later',
     edits: [
       {
-        file: 'src/core/failover/evidence.js',
+        file: 'src/core/failover/evidence.ts',
         find: 'claim.node === inUse.node || claim.isStray',
         replace: 'claim.node === inUse.node',
       },
@@ -40,7 +40,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     name: 'newer-record-overlooked',
     breaks: 'an old primary is used, although a standby knows a newer one',
     edits: [
-      { file: 'src/core/failover/claim.js', find: '&& provesOutdated(each, claim)', replace: '&& false' },
+      { file: 'src/core/failover/claim.ts', find: '&& provesOutdated(each, claim)', replace: '&& false' },
       { file: FILE, find: 'claim.decided >= witness.position.decided', replace: 'true' },
     ],
     focus: { faults: ['failover', 'router-restart'], world: { model: undefined } },
@@ -48,7 +48,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'not-renumbered',
     breaks: 'of two timelines with the same number, the later one counts as the earlier one',
-    edits: [{ file: 'src/core/failover/claims.js', find: 'claim.keepsTimelineId ||', replace: 'true ||' }],
+    edits: [{ file: 'src/core/failover/claims.ts', find: 'claim.keepsTimelineId ||', replace: 'true ||' }],
     focus: { faults: ['failover'], world: { model: undefined } },
   },
   {
@@ -57,8 +57,8 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: WATCH,
-        find: 'this.#looking ??= this.#look();\n        return this.#looking;',
-        replace: 'this.#looking ??= this.#look();\n        return undefined;',
+        find: 'this.#looking ??= this.#look()\n    return this.#looking',
+        replace: 'this.#looking ??= this.#look()\n    return undefined',
       },
     ],
     focus: { faults: ['split'] },

@@ -1,14 +1,14 @@
 /** Mutants of the order of events in a transaction. */
 import type { Mutant } from './mutant.ts'
 
-const TRANSACTION = 'src/core/transaction/transaction.js'
-const STARTER = 'src/core/transaction/transaction-starter.js'
+const TRANSACTION = 'src/core/transaction/transaction.ts'
+const STARTER = 'src/core/transaction/transaction-starter.ts'
 
 export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'commit-not-entered',
     breaks: 'the sessions of a transaction do not get the position of its commit',
-    edits: [{ file: TRANSACTION, find: 'await this.#enter(position, sentAt, !isUndone);', replace: ';' }],
+    edits: [{ file: TRANSACTION, find: 'await this.#enter(position, sentAt, !isUndone)', replace: ';' }],
   },
   {
     name: 'commit-not-held-back',
@@ -25,7 +25,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'transaction-read-not-bounded',
     breaks: 'a session with monotonic reads forgets what a transaction has shown',
-    edits: [{ file: TRANSACTION, find: 'session.causal.saw(position);', replace: ';' }],
+    edits: [{ file: TRANSACTION, find: 'session.causal.saw(position)', replace: ';' }],
     focus: { monotonic: true },
   },
   {
