@@ -37,3 +37,13 @@ export const OPERATIONS = {
   transaction: ['primary', pool => checkedOut(pool, 'BEGIN', READ, WRITE, 'COMMIT')],
   triggerWrite: ['primary', pool => pool.query(STAMPED, [id()])],
 }
+
+const readByKnex = from => from('photos').select('id', 'author', 'caption').where({ id: id() })
+const writeByKnex = on => on('photos').update({ caption: 'new' }).where({ id: id() })
+
+/** The same statements from a Knex instance. */
+export const KNEX_OPERATIONS = {
+  read: ['replica-1', readByKnex],
+  write: ['primary', writeByKnex],
+  transaction: ['primary', orm => orm.transaction(async tx => [await readByKnex(tx), await writeByKnex(tx)])],
+}

@@ -1,19 +1,18 @@
 // Shows where the CPU time of one operation goes: the functions by their own time, in CPU microseconds per operation.
-// `npm run --silent build && node bench/profile.mjs (read|write|…) [raw]`
+// `npm run --silent build && node bench/profile.mjs (read|write|…) [--knex] [--sessions | --plain]`
 import { Session } from 'node:inspector/promises'
-import { withPaths } from './cases.mjs'
+import { parseArgs } from 'node:util'
+import { CHOICES, withOperation } from './cases.mjs'
 import { busily } from './latest/load.mjs'
 import { IN_FLIGHT } from './operations.mjs'
 
-const [name, which = 'tidemark'] = process.argv.slice(2)
+const { values, positionals } = parseArgs({ options: CHOICES, allowPositionals: true })
+const [name = 'read'] = positionals
 const WARM_UP_MS = 3_000
 const FOR_MS = 10_000
 const ROWS_SHOWN = 40
 
-await withPaths(async paths => {
-  const path = paths[name]
-  if (path === undefined) throw new Error(`the paths are ${Object.keys(paths).join(', ')}`)
-  const work = path[which === 'raw' ? 0 : 1]
+await withOperation(name, values, async work => {
   await cpuUsPerOperation(work, WARM_UP_MS)
 
   const inspector = new Session()
@@ -24,7 +23,7 @@ await withPaths(async paths => {
   const cpuUs = await cpuUsPerOperation(work, FOR_MS)
   const { profile } = await inspector.post('Profiler.stop')
 
-  console.log(`${name}, ${which}, ${IN_FLIGHT} in flight: ${cpuUs.toFixed(1)} µs of CPU each, all threads`)
+  console.log(`${name}, ${IN_FLIGHT} in flight: ${cpuUs.toFixed(1)} µs of CPU each, all threads`)
   for (const [frame, share] of selfTimes(profile).slice(0, ROWS_SHOWN)) {
     console.log(`${(share * cpuUs).toFixed(2).padStart(7)} ${(share * 100).toFixed(1).padStart(5)} %  ${frame}`)
   }

@@ -1,27 +1,23 @@
 // Module hooks that load the library from its TypeScript sources instead of dist, and make each function report its calls to
 // `globalThis.traceCall`. Names and lines come from the source, so the trace needs no list of functions.
-import { readFile } from 'node:fs/promises'
-import { parseSync, transformSync } from 'rolldown/utils'
+import { readFileSync } from 'node:fs'
+import { parseSync } from 'rolldown/utils'
+import tsconfig from '../../tsconfig.json' with { type: 'json' }
 
 const ROOT = new URL('../../', import.meta.url).href
 const SOURCE = `${ROOT}src/`
 const FUNCTIONS = new Set(['FunctionDeclaration', 'FunctionExpression', 'ArrowFunctionExpression'])
 
 export function resolve(specifier, context, nextResolve) {
-  if (!specifier.startsWith('.')) return nextResolve(specifier)
-
-  const url = new URL(specifier, context.parentURL).href.replace(`${ROOT}dist/`, SOURCE)
-  return url.startsWith(SOURCE) ? { url: url.replace(/\.js$/, '.ts'), shortCircuit: true } : nextResolve(specifier)
+  const [source] = tsconfig.compilerOptions.paths[specifier] ?? []
+  return nextResolve(source === undefined ? specifier : new URL(source, ROOT).href, context)
 }
 
-export async function load(url, _context, nextLoad) {
-  if (!url.startsWith(SOURCE)) return nextLoad(url)
+export function load(url, context, nextLoad) {
+  if (!url.startsWith(SOURCE)) return nextLoad(url, context)
 
-  const file = url.slice(ROOT.length)
-  const text = await readFile(new URL(url), 'utf8')
-  const { code, errors } = transformSync(file, instrument(file, text), { target: 'node26' })
-  if (errors.length > 0) throw new Error(`${file} does not compile: ${errors[0].message}`)
-  return { format: 'module', source: code, shortCircuit: true }
+  const source = instrument(url.slice(ROOT.length), readFileSync(new URL(url), 'utf8'))
+  return { format: 'module-typescript', source, shortCircuit: true }
 }
 
 function instrument(file, text) {

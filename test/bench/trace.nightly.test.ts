@@ -7,11 +7,14 @@ import { expect, test } from 'vitest'
 const CALL = /^ *(?:\w+\.)?(\S+) +(src\/\S+\.ts):(\d+)$/gm
 
 test.each([
-  ['read', ['engines/sql', 'core/read', 'core/routing', 'postgres/send', 'postgres/driver', 'core/read']],
-  ['write', ['engines/sql', 'core/write', 'postgres/send', 'postgres/driver', 'core/session']],
+  ['read', ['engines/sql', 'core/latest', 'postgres/send', 'postgres/driver', 'core/read']],
+  ['read --knex', ['orm/knex', 'core/latest', 'postgres/driver']],
+  ['write', ['engines/sql', 'core/write', 'postgres/send', 'postgres/driver']],
+  ['write --sessions', ['engines/sql', 'core/write', 'postgres/driver', 'modes/sessions']],
   ['transaction', ['postgres/pool', 'core/transaction', 'postgres/driver', 'core/transaction']],
-])('the trace of a %s shows its steps in order, with their source lines', async (operation, folders) => {
-  const { stdout } = await promisify(execFile)(process.execPath, ['bench/trace.mjs', operation])
+])('the trace of "%s" shows its steps in order, with their source lines', async (args, folders) => {
+  const { stdout } = await promisify(execFile)(process.execPath, ['bench/trace.mjs', ...args.split(' ')])
+  expect(stdout).toMatch(/^In all: \d{2,} calls in \d+ files, which have \d+ lines$/m)
   const calls = [...stdout.matchAll(CALL)].map(([, name = '', file = '', line]) => ({ name, file, line: Number(line) }))
 
   let previous = -1
