@@ -1,6 +1,5 @@
 /** The main entry point `tidemark`: the parts that do not depend on the kind of database. */
 
-export type { Audience } from './core/database/audience.ts'
 export type { CanaryResult, Events, FailoverWaitState, RerouteReason, TokenRejection } from './core/events/events.ts'
 export type { FailoverLoss } from './core/events/failover-loss.ts'
 export type { HistogramSnapshot } from './core/events/histogram.ts'
@@ -17,7 +16,6 @@ export { NotReadyError, notReady, stale } from './core/routing/degrade.ts'
 export { type FastestOptions, fastest } from './core/routing/fastest.ts'
 export type { Ladder, Rung } from './core/routing/ladder.ts'
 export { NotServedError } from './core/routing/not-served-error.ts'
-export type { PresetName } from './core/routing/presets.ts'
 export { primary } from './core/routing/primary.ts'
 export { replica } from './core/routing/replica.ts'
 export { type StickyOptions, sticky } from './core/routing/sticky.ts'
@@ -30,6 +28,7 @@ export {
   type WritePolicy,
 } from './core/routing/write-policy.ts'
 export { ConfigurationError, MissingPeerError, TidemarkError } from './core/support/errors.ts'
+export type { PresetName } from './database/presets.ts'
 export { type CacheStore, type MemoryCacheStoreOptions, memoryCacheStore } from './modes/caches/cache-store.ts'
 export {
   type CacheReadOptions,
@@ -43,5 +42,6 @@ export type { Freshness } from './modes/sessions/session/freshness.ts'
 export type { LastWrite } from './modes/sessions/session/last-write.ts'
 export type { Session } from './modes/sessions/session/public-session.ts'
 export type { SessionOptions } from './modes/sessions/session/session-options.ts'
+export type { Audience } from './modes/sessions/store/audience.ts'
 export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './modes/sessions/store/token-store.ts'
 export type { ConsistencyToken } from './modes/sessions/token/codec.ts'

@@ -76,27 +76,28 @@ const isFile = (target: string) => target.endsWith('.ts')
 const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly packages: readonly string[] }> = {
   core: { layers: ['modes'], packages: ['lru-cache'] },
   modes: { layers: ['core'], packages: ['lru-cache'] },
-  index: { layers: ['core', 'modes'], packages: [] },
-  'engines/sql': { layers: ['core', 'modes'], packages: [] },
-  'engines/mysql': { layers: ['core', 'modes', 'engines/sql'], packages: ['mysql2', 'lru-cache'] },
-  'engines/postgres': { layers: ['core', 'modes', 'engines/sql'], packages: ['pg', 'libpg-query', 'lru-cache'] },
-  http: { layers: ['core', 'modes'], packages: ['on-headers', '@opentelemetry/api'] },
-  orm: { layers: ['core', 'modes', 'engines/sql', 'engines/postgres', 'engines/mysql'], packages: [] },
-  stores: { layers: ['core', 'modes'], packages: [] },
-  observe: { layers: ['core', 'modes'], packages: ['prom-client', '@opentelemetry/api'] },
-  dashboard: { layers: ['core', 'modes'], packages: [] },
-  proxy: { layers: ['core', 'modes', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
-  testing: { layers: ['core', 'modes'], packages: ['pg', 'mysql2'] },
+  database: { layers: ['core', 'modes'], packages: [] },
+  index: { layers: ['core', 'modes', 'database'], packages: [] },
+  'engines/sql': { layers: ['core', 'modes', 'database'], packages: [] },
+  'engines/mysql': { layers: ['core', 'modes', 'database', 'engines/sql'], packages: ['mysql2', 'lru-cache'] },
+  'engines/postgres': { layers: ['core', 'modes', 'database', 'engines/sql'], packages: ['pg', 'libpg-query', 'lru-cache'] },
+  http: { layers: ['core', 'modes', 'database'], packages: ['on-headers', '@opentelemetry/api'] },
+  orm: { layers: ['core', 'modes', 'database', 'engines/sql', 'engines/postgres', 'engines/mysql'], packages: [] },
+  stores: { layers: ['core', 'modes', 'database'], packages: [] },
+  observe: { layers: ['core', 'modes', 'database'], packages: ['prom-client', '@opentelemetry/api'] },
+  dashboard: { layers: ['core', 'modes', 'database'], packages: [] },
+  proxy: { layers: ['core', 'modes', 'database', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
+  testing: { layers: ['core', 'modes', 'database'], packages: ['pg', 'mysql2'] },
   // A run puts all of it to work, as an application and its users would.
   verify: {
-    layers: ['core', 'modes', 'engines/sql', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'],
+    layers: ['core', 'modes', 'database', 'engines/sql', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'],
     packages: [],
   },
 }
 const DRIVERS = ['pg', 'mysql2']
 const ENGINE_ROOMS = ['statement', 'server', 'driver', 'connections', 'send', 'pool', 'tables', 'admin']
 /** The folders of `engines/sql`, from the ground up. Its `admin` and the files at its top may use all of them. */
-const SQL_FOLDERS = ['statement', 'options', 'connections', 'tables', 'state', 'send', 'pool']
+const SQL_FOLDERS = ['statement', 'options', 'connections', 'tables', 'state', 'send', 'pool', 'sessions', 'config']
 /** The folders of `engines/postgres`, from the ground up. The files at its top are not ranked. */
 const POSTGRES_FOLDERS = [
   'statement/text',
@@ -122,6 +123,8 @@ const TOP = 'cli'
 /** The rooms of the core, from the ground up: each stands on those before it only. ARCHITECTURE.md says what each is for. */
 const ROOMS = [
   'support',
+  'context',
+  'time',
   'position',
   'events',
   'node',
@@ -135,7 +138,8 @@ const ROOMS = [
   'read',
   'write',
   'transaction',
-  'database',
+  'notices',
+  'topology',
 ]
 
 const PACKAGE = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {

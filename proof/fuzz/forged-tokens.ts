@@ -1,7 +1,7 @@
 import { createHmac } from 'node:crypto'
 import * as fc from 'fast-check'
 import { Position } from '../../src/core/position/position.ts'
-import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { VirtualClock } from '../../src/core/time/virtual-clock.ts'
 import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
 import { allWrites, EMPTY_HISTORY, type History, joinHistories } from '../../src/modes/sessions/token/history.ts'
 import { BINDING_BYTES, SIGNATURE_BYTES } from '../../src/modes/sessions/token/layout.ts'

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import * as fc from 'fast-check'
-import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { VirtualClock } from '../../src/core/time/virtual-clock.ts'
 import { type Exchange, type HttpDatabase, type HttpSession, tokenExchange } from '../../src/http/exchange.ts'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/modes/sessions/session/session.ts'
 import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'

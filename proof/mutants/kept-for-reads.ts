@@ -4,7 +4,7 @@ import { mutantsOf, type SourceMutant } from './mutant.ts'
 const UPDATE_ROUTING = '\n    Object.assign(this.executor.context, this.#routing)'
 
 export const KEPT_FOR_READS_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/database/database.ts', [
+  ...mutantsOf('src/database/database.ts', [
     [
       'switch-keeps-ladder',
       `= isOn${UPDATE_ROUTING}`,

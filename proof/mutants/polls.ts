@@ -31,7 +31,7 @@ export const POLL_MUTANTS: readonly SourceMutant[] = [
       choice("a standby's unchanged answer does not bring a removed primary back"),
     ],
   ]),
-  ...mutantsOf('src/core/database/membership.ts', [
+  ...mutantsOf('src/core/topology/membership.ts', [
     ['nodes-miss-addition', 'this.nodes = [...this.nodes, target]', '', NODES],
     ['nodes-miss-removal', 'target !== byNode.get(node)', 'true', NODES],
   ]),

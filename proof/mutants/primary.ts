@@ -64,7 +64,7 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       ),
     ],
   ]),
-  ...mutantsOf('src/core/database/failover-losses.ts', [
+  ...mutantsOf('src/core/notices/failover-losses.ts', [
     [
       'fork-point-not-awaited',
       'await this.#detector.pendingHistory',

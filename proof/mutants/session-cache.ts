@@ -14,7 +14,7 @@ export const SESSION_CACHE_MUTANTS: readonly SourceMutant[] = [
     ],
     ['late-put-is-served', 'if (isRolledBack) ', 'if (false) ', rule('a value that is put after its rollback is not served')],
   ]),
-  ...mutantsOf('src/engines/sql/session.ts', [
+  ...mutantsOf('src/engines/sql/sessions/session.ts', [
     [
       'put-joins-any-transaction',
       'others.length > 0',

@@ -58,7 +58,7 @@ export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
       overloaded('after a stall, a replica gets all reads back although its pool is always full'),
     ],
   ]),
-  ...mutantsOf('src/core/database/node-status.ts', [
+  ...mutantsOf('src/database/node-status.ts', [
     [
       'status-has-own-lag-limit',
       'cluster.lagLimits.stuckMs',

@@ -1,7 +1,7 @@
 /** What the rows of the comparison differ in. `table.ts` combines them. */
 
 import { slotLimits } from '../../src/core/routing/primary.ts'
-import { DEFAULTS } from '../../src/engines/sql/config.ts'
+import { DEFAULTS } from '../../src/engines/sql/config/config.ts'
 import { fastest, memoryTokenStore } from '../../src/index.ts'
 import { LONG_TIMEOUT_MS, type Stack, type Target } from './stack.ts'
 

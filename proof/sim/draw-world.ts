@@ -1,5 +1,5 @@
 /** Draws the fixed part of a schedule: servers, routers, users and devices. */
-import { PRESET_NAMES, type PresetName } from '../../src/core/routing/presets.ts'
+import { PRESET_NAMES, type PresetName } from '../../src/database/presets.ts'
 import type { Random } from './random.ts'
 import type { DevicePlan, NodePlan, PolicyPlan, RouterPlan, StorePlan, World } from './schedule.ts'
 import { drawLadder } from './strategies.ts'

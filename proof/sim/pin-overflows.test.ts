@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { WaitingRoom } from '../../src/core/cluster/waiting-room.ts'
-import { PRESETS } from '../../src/core/routing/presets.ts'
 import { Router } from '../../src/core/routing/router.ts'
 import { Walk } from '../../src/core/routing/walk.ts'
-import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { VirtualClock } from '../../src/core/time/virtual-clock.ts'
+import { PRESETS } from '../../src/database/presets.ts'
 import { clusterAt, T1 } from '../../test/core/fixtures.ts'
 import { countPinOverflows } from './pin-overflows.ts'
 

@@ -11,7 +11,7 @@
 import type { Cluster } from '../../src/core/cluster/cluster.ts'
 import { timelineIn } from '../../src/core/position/executed.ts'
 import type { Executed } from '../../src/core/position/timeline.ts'
-import type { Clock } from '../../src/core/support/clock.ts'
+import type { Clock } from '../../src/core/time/clock.ts'
 import type { SimulatedCluster } from '../simulated/cluster.ts'
 import { NumberedServer } from '../simulated/numbered-server.ts'
 import { incarnationOf } from '../simulated/position-answers.ts'

@@ -4,7 +4,7 @@
  */
 
 import type { Guarantee } from '../../src/core/position/guarantee.ts'
-import type { PresetName } from '../../src/core/routing/presets.ts'
+import type { PresetName } from '../../src/database/presets.ts'
 import type { NumberingOptions } from '../simulated/numbered-server.ts'
 
 export interface Schedule {

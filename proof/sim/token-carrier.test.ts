@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { MAX_OFFSET, Position } from '../../src/core/position/position.ts'
-import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { VirtualClock } from '../../src/core/time/virtual-clock.ts'
 import { tokenExchange } from '../../src/http/exchange.ts'
 import { listItems, TOKEN_HEADER } from '../../src/http/protocol/carrier.ts'
 import { Session } from '../../src/modes/sessions/session/session.ts'

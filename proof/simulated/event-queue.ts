@@ -1,5 +1,5 @@
 /** The simulation's events, ordered by virtual time. Events of the same time keep the order of their scheduling. */
-import type { Timer } from '../../src/core/support/clock.ts'
+import type { Timer } from '../../src/core/time/clock.ts'
 
 export class SimulatedEvent implements Timer {
   readonly at: number

@@ -1,6 +1,7 @@
 /** A simulated process's statements on the mark of `modes/sessions/store/store-mark.ts`. */
-import type { Database } from '../../src/core/database/database.ts'
+
 import { NoPrimaryError } from '../../src/core/execution/errors.ts'
+import type { Database } from '../../src/database/database.ts'
 import type { MarkRow } from '../../src/modes/sessions/store/store-mark.ts'
 import type { SimulatedLease } from './connection-pool.ts'
 import type { MarkAction } from './mark-table.ts'

@@ -1,5 +1,5 @@
 /** The clocks of a simulated process. They may run too fast or too slowly, and its wall clock may be wrong or jump. */
-import type { Clock, Timer } from '../../src/core/support/clock.ts'
+import type { Clock, Timer } from '../../src/core/time/clock.ts'
 import type { Random } from './random.ts'
 
 export interface ProcessClockOptions {

@@ -2,8 +2,9 @@
  * A table in which each simulated region writes the positions of its log. When such a row arrives in another region,
  * all earlier writes of its region have arrived there, too. `modes/regions/region-rows.ts` has the details.
  */
-import type { Database } from '../../src/core/database/database.ts'
+
 import { NoPrimaryError } from '../../src/core/execution/errors.ts'
+import type { Database } from '../../src/database/database.ts'
 import { arrivedOf, type RegionRows } from '../../src/modes/regions/region-rows.ts'
 import type { Session } from '../../src/modes/sessions/session/session.ts'
 import type { SimulatedLease } from './connection-pool.ts'

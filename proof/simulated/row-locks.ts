@@ -1,5 +1,5 @@
 /** Row locks on a simulated server. */
-import type { Timer } from '../../src/core/support/clock.ts'
+import type { Timer } from '../../src/core/time/clock.ts'
 
 interface Lock {
   owner: object

@@ -3,7 +3,7 @@
  * replication.
  */
 
-import type { Timer } from '../../src/core/support/clock.ts'
+import type { Timer } from '../../src/core/time/clock.ts'
 import { ServerBackend, type Transaction } from './backend.ts'
 import type { Connection, Host } from './connection.ts'
 import { MarkTable } from './mark-table.ts'

@@ -3,7 +3,7 @@
  * `streaming.ts` has the replication, `backend.ts` the statements.
  */
 
-import type { Timer } from '../../src/core/support/clock.ts'
+import type { Timer } from '../../src/core/time/clock.ts'
 import type { Transaction } from './backend.ts'
 import type { Network } from './network.ts'
 import type { AnyAnswer, CheckRow, InternalQuery, KeptDecision, PositionRow, Snapshots } from './protocol.ts'

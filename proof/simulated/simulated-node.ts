@@ -8,7 +8,7 @@ import type { EngineNode, LatestAnswer, LogAnswer, LogRequest, NodeSpec, OlderTi
 import type { Caller } from '../../src/core/fairness/fair-queue.ts'
 import type { Node } from '../../src/core/node/node.ts'
 import type { Observation } from '../../src/core/position/timeline.ts'
-import type { Clock } from '../../src/core/support/clock.ts'
+import type { Clock } from '../../src/core/time/clock.ts'
 import type { EntriesAnswer } from '../../src/modes/commit-wait/entry.ts'
 import type { Mark } from '../../src/modes/sessions/store/store-mark.ts'
 import type { Connection } from './connection.ts'

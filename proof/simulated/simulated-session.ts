@@ -1,6 +1,5 @@
 /** Sessions on simulated servers, with their reads, writes and transactions. */
 
-import type { Executor } from '../../src/core/database/executor.ts'
 import type { Outcome } from '../../src/core/events/outcome.ts'
 import { type ReadScope, regionsFor } from '../../src/core/execution/execution-context.ts'
 import { scopeIds } from '../../src/core/position/scope-id.ts'
@@ -8,6 +7,7 @@ import type { Ladder } from '../../src/core/routing/ladder.ts'
 import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
 import { CALLBACK, FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, WRITE_POLICY } from '../../src/core/support/kinds.ts'
 import { checkOptions, type Kinds } from '../../src/core/support/options.ts'
+import type { Executor } from '../../src/database/executor.ts'
 import type { OwnValue } from '../../src/modes/caches/own-values.ts'
 import { readSoonest } from '../../src/modes/regions/read-soonest.ts'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/modes/sessions/session/session.ts'

@@ -8,9 +8,10 @@
  * schedules its events as a batch of immediates. An event then costs 0.1 microseconds. With a turn for each event it
  * would cost ten times as much.
  */
-import type { Timer } from '../../src/core/support/clock.ts'
+
 import { ANYTHING, CALLBACK, number } from '../../src/core/support/kinds.ts'
 import { checkOptions } from '../../src/core/support/options.ts'
+import type { Timer } from '../../src/core/time/clock.ts'
 import { EventQueue, SimulatedEvent } from './event-queue.ts'
 import { ProcessClock, type ProcessClockOptions } from './process-clock.ts'
 import { Random } from './random.ts'

@@ -1,6 +1,5 @@
 /** Transactions of several statements on one connection. The core's `Transaction` has the order of events. */
 
-import type { Executor } from '../../src/core/database/executor.ts'
 import { scopeIds } from '../../src/core/position/scope-id.ts'
 import type { Ladder } from '../../src/core/routing/ladder.ts'
 import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
@@ -8,6 +7,7 @@ import { FLAG, LADDER, SCOPE, SIGNAL, WRITE_POLICY } from '../../src/core/suppor
 import { checkOptions, type Kinds } from '../../src/core/support/options.ts'
 import type { Transaction } from '../../src/core/transaction/transaction.ts'
 import type { StatementFacts, StepAnswer, StepOutcome } from '../../src/core/transaction/transaction-steps.ts'
+import type { Executor } from '../../src/database/executor.ts'
 import type { Session } from '../../src/modes/sessions/session/session.ts'
 import type { SimulatedLease } from './connection-pool.ts'
 import { type Rows, ServerError, type Statement } from './protocol.ts'

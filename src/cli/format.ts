@@ -1,4 +1,4 @@
-export { duration } from '../core/support/duration.ts'
+export { duration } from '../core/time/duration.ts'
 
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB']
 

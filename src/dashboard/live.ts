@@ -1,15 +1,15 @@
 /** Collects the dashboard's data once a second, for all open pages together. The amount of stored data is limited. */
 
-import type { LowOffloadNotice } from '../core/database/low-offload.ts'
-import type { Observed, ObservedNode } from '../core/database/observed.ts'
 import { type Events, listen } from '../core/events/events.ts'
 import { describeLoss } from '../core/events/failover-loss.ts'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.ts'
 import { PRIMARY_REASONS } from '../core/events/primary-reason.ts'
 import { reasonsByTime } from '../core/events/read-time.ts'
 import type { Counts, Stats } from '../core/events/stats.ts'
+import type { LowOffloadNotice } from '../core/notices/low-offload.ts'
 import { readablePosition } from '../core/position/readable-position.ts'
-import type { Clock, Timer } from '../core/support/clock.ts'
+import type { Clock, Timer } from '../core/time/clock.ts'
+import type { Observed, ObservedNode } from '../database/observed.ts'
 import type { DryRunResult } from '../modes/dry-run/dry-run-result.ts'
 import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.ts'
 

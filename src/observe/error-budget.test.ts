@@ -1,9 +1,9 @@
 import { channel } from 'node:diagnostics_channel'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { Observed, ObservedNode } from '../core/database/observed.ts'
 import { type Events, listen, publish } from '../core/events/events.ts'
 import { ConfigurationError } from '../core/support/errors.ts'
-import { VirtualClock } from '../core/support/virtual-clock.ts'
+import { VirtualClock } from '../core/time/virtual-clock.ts'
+import type { Observed, ObservedNode } from '../database/observed.ts'
 import { type Alert, type ErrorBudget, errorBudget } from './error-budget.ts'
 
 const MINUTE = 60_000

@@ -2,13 +2,13 @@
  * A read-after-write service-level objective: how much of its error budget is left, how fast it burns, and who is told.
  */
 
-import type { Observed, ObservedNode } from '../core/database/observed.ts'
 import { listen, publish } from '../core/events/events.ts'
 import { checkDatabase } from '../core/support/check-database.ts'
-import { type Clock, systemClock, type Timer } from '../core/support/clock.ts'
-import { Hysteresis } from '../core/support/hysteresis.ts'
 import { CALLBACK, CLOCK, MAX_TIMER_MS, number, object } from '../core/support/kinds.ts'
 import { checkOptions, type Kind, type Kinds, withDefaults } from '../core/support/options.ts'
+import { type Clock, systemClock, type Timer } from '../core/time/clock.ts'
+import { Hysteresis } from '../core/time/hysteresis.ts'
+import type { Observed, ObservedNode } from '../database/observed.ts'
 import type { RegionLag } from '../modes/regions/region-lag.ts'
 import { type Burn, BurnRate, HOLD_MS, RELEASE, type Severity } from './burn-rate.ts'
 

@@ -1,5 +1,5 @@
-import type { Observed } from '../core/database/observed.ts'
 import { ConfigurationError } from '../core/support/errors.ts'
+import type { Observed } from '../database/observed.ts'
 
 /**
  * Remembers which databases each registry (or meter) exports. Their names must differ: events identify a database by its name, so

@@ -3,8 +3,8 @@
  * each other. Between scrapes they cost nothing.
  */
 
-import type { Observed, ObservedNode } from '../core/database/observed.ts'
 import type { Stats } from '../core/events/stats.ts'
+import type { Observed, ObservedNode } from '../database/observed.ts'
 import { OUT_OF_SYNC_REASONS } from '../modes/commit-wait/out-of-sync.ts'
 import type { RegionLag } from '../modes/regions/region-lag.ts'
 

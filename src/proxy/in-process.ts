@@ -1,13 +1,13 @@
 /** `tidemark/proxy`: the proxy within the application's process, for any driver that takes a URL. */
 import { randomBytes } from 'node:crypto'
-import { DATABASE_OPTIONS, type DatabaseConfig } from '../core/database/database-config.ts'
-import type { Observed } from '../core/database/observed.ts'
+import { inBackground } from '../core/context/in-background.ts'
 import { ConfigurationError } from '../core/support/errors.ts'
-import { inBackground } from '../core/support/in-background.ts'
 import { FLAG, oneOf, TEXT, text } from '../core/support/kinds.ts'
 import { checkOptions, type Kinds } from '../core/support/options.ts'
+import { DATABASE_OPTIONS, type DatabaseConfig } from '../database/database-config.ts'
+import type { Observed } from '../database/observed.ts'
 import { splitUrls } from '../engines/postgres/split-urls.ts'
-import { unquoted } from '../engines/sql/config.ts'
+import { unquoted } from '../engines/sql/config/config.ts'
 import { destinationOf, withLibpqModes } from './login/destination.ts'
 import { openProxy } from './open-proxy.ts'
 

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { PRESET_NAMES, type PresetName } from '../core/routing/presets.ts'
+import { PRESET_NAMES, type PresetName } from '../database/presets.ts'
 import type { PoolLimits, ToolConfig, ToolDatabase } from './engines/tool-engine.ts'
 import { QUERY_TIMEOUT_MS } from './raw-nodes.ts'
 import type { Target } from './target.ts'

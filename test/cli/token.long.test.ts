@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.ts'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
 import { EMPTY_HISTORY } from '../../src/modes/sessions/token/history.ts'
 import { CompiledCli } from './compiled-cli.ts'

@@ -1,5 +1,5 @@
 import { OperatorLog } from '../../src/core/events/operator-log.ts'
-import type { Clock } from '../../src/core/support/clock.ts'
+import type { Clock } from '../../src/core/time/clock.ts'
 
 /** An operator's log that appends its warnings to `lines`. */
 export function recordedLog(lines: string[] = [], clock?: Pick<Clock, 'now'>): OperatorLog {

@@ -3,7 +3,7 @@
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { publish } from '../../src/core/events/events.ts'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import type { Tidemark } from '../../src/engines/postgres/index.ts'
 import { errorBudget } from '../../src/observe/index.ts'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import mysql, { type RowDataPacket } from 'mysql2'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { type MysqlNodeSpec, nodeSpecs } from '../../src/engines/mysql/config.ts'
 import type { Lease } from '../../src/engines/mysql/connections/lease.ts'
 import type { MysqlNode } from '../../src/engines/mysql/connections/mysql-node.ts'

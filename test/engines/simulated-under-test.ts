@@ -6,7 +6,7 @@ import { simulatedEngine } from '../../proof/simulated/simulated-engine.ts'
 import type { SimulatedNode, SimulatedNodeSpec } from '../../proof/simulated/simulated-node.ts'
 import { readKeys, writeValues } from '../../proof/simulated/simulated-session.ts'
 import { Simulation } from '../../proof/simulated/simulation.ts'
-import type { Executor } from '../../src/core/database/executor.ts'
+import type { Executor } from '../../src/database/executor.ts'
 import type { Session } from '../../src/modes/sessions/session/session.ts'
 import type { ContractClient, ContractCluster, EngineUnderTest } from '../../src/testing/index.ts'
 

@@ -2,7 +2,7 @@
 import mysql from 'mysql2'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Node } from '../../src/core/node/node.ts'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { CheckBatch } from '../../src/engines/mysql/connections/check-batch.ts'
 import { Wire } from '../../src/engines/mysql/driver/wire.ts'
 import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'

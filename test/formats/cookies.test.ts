@@ -1,6 +1,6 @@
 /** Browsers keep cookies for 400 days. These jars were filled by the named commits. */
 import { describe, expect, test } from 'vitest'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { tokenExchange } from '../../src/http/exchange.ts'
 import type { History } from '../../src/modes/sessions/token/history.ts'
 import { TestDatabase } from '../http/fixtures.ts'

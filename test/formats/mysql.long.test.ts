@@ -1,7 +1,7 @@
 /** What earlier releases have left in a MySQL or MariaDB database. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { OperatorLog } from '../../src/core/events/operator-log.ts'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { canaryTable } from '../../src/engines/mysql/tables/canary-table.ts'
 import { markTable } from '../../src/engines/mysql/tables/mark-table.ts'
 import { mysqlTokenStore, REIGN } from '../../src/engines/mysql/tables/mysql-token-store.ts'

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { OperatorLog } from '../../src/core/events/operator-log.ts'
 import { Position } from '../../src/core/position/position.ts'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { regionTable } from '../../src/engines/postgres/regions/region-table.ts'
 import { parseStored, STORED } from '../../src/engines/postgres/server/decisions.ts'
 import { markTable } from '../../src/engines/postgres/tables/mark-table.ts'

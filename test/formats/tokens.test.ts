@@ -1,7 +1,7 @@
 /** Tokens that the named commits have issued. Never change their texts. */
 import { expect, test } from 'vitest'
 import { MAX_OFFSET, Position } from '../../src/core/position/position.ts'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { TokenCodec } from '../../src/modes/sessions/token/codec.ts'
 import { EMPTY_HISTORY, type History } from '../../src/modes/sessions/token/history.ts'
 import { at, ISSUED_AT, SECRET } from './stored.ts'

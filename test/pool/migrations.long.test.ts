@@ -1,7 +1,7 @@
 /** A migration changes what a statement does. Nobody gets another user's state by that, and its locks hold up nobody. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { VirtualClock } from '../../src/core/time/virtual-clock.ts'
 import { lastRows } from '../../src/engines/postgres/connections/identify/kept-plan.ts'
 import type { Tidemark } from '../../src/engines/postgres/index.ts'
 import { NameList, type RunCatalogQuery } from '../../src/engines/postgres/statement/index.ts'

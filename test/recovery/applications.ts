@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto'
 import { createPool } from 'mysql2'
 import pg from 'pg'
-import type { Observed } from '../../src/core/database/observed.ts'
+import type { Observed } from '../../src/database/observed.ts'
 import { tidemark as onMysql } from '../../src/engines/mysql/index.ts'
 import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.ts'
 import type { Freshness } from '../../src/modes/sessions/session/freshness.ts'

@@ -12,7 +12,7 @@
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../src/core/support/clock.ts'
+import { systemClock } from '../../src/core/time/clock.ts'
 import { portOf, SECRET, until } from '../support/database.ts'
 import { PATIENCE_MS } from '../support/patience.ts'
 import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.ts'

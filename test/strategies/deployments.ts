@@ -1,5 +1,5 @@
 /** The rows of the table, and the servers that they share. */
-import { PRESET_NAMES, PRESETS } from '../../src/core/routing/presets.ts'
+import { PRESET_NAMES, PRESETS } from '../../src/database/presets.ts'
 import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.ts'
 import { isQuorum, quorum } from '../../src/modes/quorum/quorum.ts'
 import { type Cluster, type startCluster, startRegions } from '../../src/testing/index.ts'

@@ -1,4 +1,4 @@
-import { DATABASE_DEFAULTS } from '../../src/core/database/database-config.ts'
+import { DATABASE_DEFAULTS } from '../../src/database/database-config.ts'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.ts'
 import { fastest } from '../../src/index.ts'
 import type { Cluster } from '../../src/testing/index.ts'

@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from '../../src/core/support/clock.ts'
+import { type Clock, systemClock } from '../../src/core/time/clock.ts'
 
 /** The real clock, with a `freeze` that has the effect of stopping the process: time passes, and then the overdue timers run. */
 export function freezableClock(): Clock & { freeze(ms: number): void } {

@@ -3,8 +3,8 @@ import { type Channel, type ChannelListener, channel } from 'node:diagnostics_ch
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect } from 'vitest'
 import { SimulatedNode } from '../../proof/simulated/simulated-node.ts'
-import { Database } from '../../src/core/database/database.ts'
 import type { Events } from '../../src/core/events/events.ts'
+import { Database } from '../../src/database/database.ts'
 import { until } from './until.ts'
 
 const EVENTS: readonly (keyof Events)[] = [

@@ -1,6 +1,6 @@
 /** The part of a database behind `withOptions()`, without servers. */
 import { OperatorLog } from '../../src/core/events/operator-log.ts'
-import { VirtualClock } from '../../src/core/support/virtual-clock.ts'
+import { VirtualClock } from '../../src/core/time/virtual-clock.ts'
 import { OptionsCalls } from '../../src/engines/sql/options/options-calls.ts'
 import type { RoutingOptions } from '../../src/engines/sql/options/routing-options.ts'
 import { COMMITTED, primary, replica } from '../../src/index.ts'

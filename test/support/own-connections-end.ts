@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import { type Clock, systemClock } from '../../src/core/support/clock.ts'
+import { type Clock, systemClock } from '../../src/core/time/clock.ts'
 import { until } from './database.ts'
 
 interface Database {

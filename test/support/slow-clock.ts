@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from '../../src/core/support/clock.ts'
+import { type Clock, systemClock } from '../../src/core/time/clock.ts'
 
 const SLOWER = 10
 

@@ -118,7 +118,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'the default strategy ends in a stale read',
     edits: [
       {
-        file: 'src/core/routing/presets.ts',
+        file: 'src/database/presets.ts',
         find: 'fastest: { ladder: DEFAULT_LADDER }',
         replace:
           "fastest: { ladder: [replica(), { name: 'stale', fenced: false, step: ({ cluster }) => cluster.nodes.find(node => node.usable && node.role === 'replica') }, ...DEFAULT_LADDER] }",

@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts'
 
 const FILE = 'src/core/failover/choose-primary.ts'
 
-const WATCH = 'src/core/database/watch.ts'
+const WATCH = 'src/core/topology/watch.ts'
 
 export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
-import type { PresetName } from '../../core/routing/presets.ts'
 import type { Dashboard } from '../../dashboard/dashboard.ts'
+import type { PresetName } from '../../database/presets.ts'
 import { quorum } from '../../modes/quorum/quorum.ts'
 import type { ToolConfig, ToolDatabase } from '../../verify/engines/tool-engine.ts'
 import { startDashboard } from './demo-dashboard.ts'

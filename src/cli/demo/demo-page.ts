@@ -1,6 +1,6 @@
 /** The main page of the demo with one primary. Its script fills the panels with pages of the photo application. */
 import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
-import type { PresetName } from '../../core/routing/presets.ts'
+import type { PresetName } from '../../database/presets.ts'
 import type { ClusterState } from './backend.ts'
 import { dashboardLinks } from './demo-dashboard.ts'
 import { type Html, html } from './html.ts'

@@ -3,7 +3,7 @@
  * answers a read. Authors post and immediately read back, while followers read the feed. Everything goes over HTTP.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { PresetName } from '../../core/routing/presets.ts'
+import type { PresetName } from '../../database/presets.ts'
 import { Browser, UnavailableError } from './browser.ts'
 import type { DemoVerdict, OnceOptions } from './demo.ts'
 import type { DemoServer } from './demo-server.ts'

@@ -1,5 +1,5 @@
 /** Descriptions of Tidemark's presets (ready-made strategies), for the demo's page and for the option `--preset`. */
-import { PRESET_NAMES, type PresetName } from '../../core/routing/presets.ts'
+import { PRESET_NAMES, type PresetName } from '../../database/presets.ts'
 import { UsageError } from '../errors.ts'
 
 export const DEFAULT_PRESET: PresetName = 'fastest'

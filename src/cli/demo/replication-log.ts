@@ -1,6 +1,7 @@
 /** The positions that the demo's page marks on the replication log: each server's, and that of the author's token. */
-import type { ObservedNode } from '../../core/database/observed.ts'
+
 import { formatLsn } from '../../core/position/readable-position.ts'
+import type { ObservedNode } from '../../database/observed.ts'
 import { parseLsn } from '../../engines/postgres/server/lsn.ts'
 import { allWrites } from '../../modes/sessions/token/history.ts'
 import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.ts'

@@ -3,8 +3,8 @@
  * strategy) can change while requests are running.
  */
 import type { RequestListener } from 'node:http'
-import type { PresetName } from '../../core/routing/presets.ts'
 import type { Dashboard } from '../../dashboard/dashboard.ts'
+import type { PresetName } from '../../database/presets.ts'
 import { readYourWrites, sessionOf } from '../../http/node.ts'
 import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.ts'
 import { startDashboard } from './demo-dashboard.ts'

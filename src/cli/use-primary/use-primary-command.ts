@@ -5,8 +5,8 @@
  */
 
 import { nextOperatorDecision } from '../../core/failover/claim.ts'
-import { systemClock } from '../../core/support/clock.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
+import { systemClock } from '../../core/time/clock.ts'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
 import { storeDecision } from '../../engines/postgres/connections/internal/store-decision.ts'
 import { type Driver, loadDriver } from '../../engines/postgres/driver/driver.ts'

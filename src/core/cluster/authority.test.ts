@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { type Authority, AuthorityFollower } from './authority.ts'
 import type { Cluster } from './cluster.ts'
 

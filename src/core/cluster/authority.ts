@@ -22,10 +22,10 @@
  */
 
 import { Node } from '../node/node.ts'
-import type { Clock, Timer } from '../support/clock.ts'
 import { MAX_TIMER_MS } from '../support/kinds.ts'
-import type { Settled } from '../support/settle-within.ts'
-import { untilAborted } from '../support/until-aborted.ts'
+import type { Clock, Timer } from '../time/clock.ts'
+import type { Settled } from '../time/settle-within.ts'
+import { untilAborted } from '../time/until-aborted.ts'
 import type { Cluster } from './cluster.ts'
 
 export interface Authority {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { answer, clusterAt } from '../../../test/core/fixtures.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { ConnectDeadlines } from './connect-deadlines.ts'
 
 function waitingFor(id: string, isStrict = false) {

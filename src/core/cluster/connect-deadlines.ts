@@ -7,8 +7,8 @@
  */
 
 import type { Node } from '../node/node.ts'
-import type { Clock, Timer } from '../support/clock.ts'
-import { setDeadline } from '../support/deadline.ts'
+import type { Clock, Timer } from '../time/clock.ts'
+import { setDeadline } from '../time/deadline.ts'
 import type { Cluster } from './cluster.ts'
 
 export interface ConnectLimit {

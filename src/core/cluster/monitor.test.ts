@@ -2,7 +2,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { answer, ids, listen, newCluster, SYSTEM, T1 } from '../../../test/core/fixtures.ts'
 import type { NodeConfig } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { Monitor, type MonitorOptions } from './monitor.ts'
 import { WaitingRoom } from './waiting-room.ts'
 

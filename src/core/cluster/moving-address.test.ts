@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { answer, newCluster, T2 } from '../../../test/core/fixtures.ts'
 import type { Observation } from '../position/timeline.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { Monitor } from './monitor.ts'
 import { WaitingRoom } from './waiting-room.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { lineageOf } from '../position/timeline.ts'
-import { systemClock } from '../support/clock.ts'
+import { systemClock } from '../time/clock.ts'
 import { Cluster } from './cluster.ts'
 import { PrimarySamples } from './primary-samples.ts'
 

@@ -7,7 +7,7 @@
  */
 import type { Node } from '../node/node.ts'
 import { Position } from '../position/position.ts'
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 import type { Cluster } from './cluster.ts'
 
 const CAPACITY = 512

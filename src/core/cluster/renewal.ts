@@ -18,7 +18,7 @@
 import { isUnfit } from '../node/known-servers.ts'
 import type { Node } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 import type { Cluster } from './cluster.ts'
 
 const SHORTEST_PAUSE_MS = 250

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { answer, clusterAt, fallSilent } from '../../../test/core/fixtures.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { SPREAD_MS, StaggeredStart } from './staggered-start.ts'
 
 /** A process that has known the primary `p`, and what it waits for at the replica `r1`. */

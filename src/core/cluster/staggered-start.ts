@@ -13,7 +13,7 @@
 
 import type { Node } from '../node/node.ts'
 import type { Unsubscribe } from '../node/node-list.ts'
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 import type { Cluster } from './cluster.ts'
 
 /**

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, T1, T2 } from '../../../test/core/fixtures.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import type { Cluster } from './cluster.ts'
 import { WaitingRoom, type WaitingRoomOptions } from './waiting-room.ts'
 

@@ -9,7 +9,7 @@
 
 import type { Node } from '../node/node.ts'
 import type { PositionEntry } from '../position/position.ts'
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 import type { Cluster } from './cluster.ts'
 import { ANY_REPLICA, type Target } from './target.ts'
 import { type Waiter, WaiterHeap } from './waiter-heap.ts'

@@ -1,5 +1,5 @@
 /** Writes lines for an operator to the application's logger, and limits how often a recurring problem is logged. */
-import { type Clock, systemClock } from '../support/clock.ts'
+import { type Clock, systemClock } from '../time/clock.ts'
 import { DEFAULT_NAME, publish } from './events.ts'
 
 /** A logger such as `console` or pino. Each call has a single string argument. */

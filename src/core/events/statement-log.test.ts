@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { CollectedLog } from '../../../test/support/statement-log.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import type { Outcome } from './outcome.ts'
 import { LoggedStatement } from './statement-log.ts'
 

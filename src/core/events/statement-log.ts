@@ -5,7 +5,7 @@
  * and the line names the last server. While the log is off, no such object exists.
  */
 import { debuglog } from 'node:util'
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 import type { Outcome } from './outcome.ts'
 import type { PrimaryReason } from './primary-reason.ts'
 

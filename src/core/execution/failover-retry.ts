@@ -12,7 +12,7 @@
  */
 
 import { NotServedError } from '../routing/not-served-error.ts'
-import { untilAborted } from '../support/until-aborted.ts'
+import { untilAborted } from '../time/until-aborted.ts'
 import { NoPrimaryError } from './errors.ts'
 import type { FailoverWait, PrimaryNeed } from './failover-wait.ts'
 import { isLostExecution, LostExecutions } from './lost-executions.ts'

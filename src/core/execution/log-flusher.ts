@@ -12,9 +12,10 @@
  * **Flushes are shared and limited.** One is under way at a time. On a busy primary the next commit flushes anyway, so
  * each position first gets a moment for that. The moment shrinks while nobody else flushes.
  */
-import type { Timer } from '../support/clock.ts'
+
+import { inBackground } from '../context/in-background.ts'
 import { describeError } from '../support/describe-error.ts'
-import { inBackground } from '../support/in-background.ts'
+import type { Timer } from '../time/clock.ts'
 import type { EngineNode, Lease } from './engine.ts'
 import type { ExecutionContext } from './execution-context.ts'
 

@@ -3,7 +3,7 @@ import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
 import type { Node } from '../node/node.ts'
 import { Reroute } from '../routing/reroute.ts'
-import { untilAborted } from '../support/until-aborted.ts'
+import { untilAborted } from '../time/until-aborted.ts'
 import { explainConnectError, markConnectError } from './connect-errors.ts'
 import type { Engine } from './engine.ts'
 

@@ -2,7 +2,7 @@
 
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Position } from '../position/position.ts'
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 import type { EngineNode, Lease } from './engine.ts'
 
 /** How long to wait for a server's answer to a position query. Milliseconds. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { answer, clusterAt, promote } from '../../../test/core/fixtures.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { InFlight } from './in-flight.ts'
 import { PrimaryAccess } from './primary-access.ts'
 

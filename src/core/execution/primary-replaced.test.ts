@@ -3,7 +3,7 @@ import { clusterAt, SECRET, T1, T2 } from '../../../test/core/fixtures.ts'
 import { Session } from '../../modes/sessions/session/session.ts'
 import { TokenCodec } from '../../modes/sessions/token/codec.ts'
 import { Position } from '../position/position.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import type { Lease } from './engine.ts'
 import { checkArrived, PrimaryReplaced } from './primary-replaced.ts'
 

@@ -9,7 +9,7 @@
 import type { Fences } from '../../modes/sessions/fences/fences.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Admission } from '../fairness/admission.ts'
-import { untilAborted } from '../support/until-aborted.ts'
+import { untilAborted } from '../time/until-aborted.ts'
 import type { EngineNode, Lease } from './engine.ts'
 import type { ExecutionContext } from './execution-context.ts'
 import { PrimaryReplaced } from './primary-replaced.ts'

@@ -11,11 +11,12 @@
  * The kernel completes TCP handshakes for a busy server, unless its listen queue is full. So a silent address that completes
  * none gets no extra time.
  */
+
+import { inBackground } from '../context/in-background.ts'
 import { SILENT_AFTER } from '../failover/choose-primary.ts'
 import type { Node } from '../node/node.ts'
-import { inBackground } from '../support/in-background.ts'
 import { MAX_TIMER_MS } from '../support/kinds.ts'
-import { settleWithin } from '../support/settle-within.ts'
+import { settleWithin } from '../time/settle-within.ts'
 import type { FailoverWait, PrimaryCheck } from './failover-wait.ts'
 
 /** After this many polls without any answer, the address is dead. A slow login and a query must fit into them. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { recordedLog } from '../../../test/core/recorded-log.ts'
-import { DATABASE_DEFAULTS } from '../database/database-config.ts'
-import { systemClock } from '../support/clock.ts'
+import { DATABASE_DEFAULTS } from '../../database/database-config.ts'
+import { systemClock } from '../time/clock.ts'
 import { Admission, ALONE_AFTER_MS, BURST, type Entrant, MAX_WAIT_MS } from './admission.ts'
 import { FLOOD, LATELY_MS } from './flood-brake.ts'
 

@@ -12,8 +12,8 @@
  * A session never waits for another session's answer, so there is no deadlock. One request with a hundred statements
  * is one session, and does not wait. Nor does a caller that has the process to itself.
  */
-import type { Clock, Timer } from '../support/clock.ts'
-import { untilAborted } from '../support/until-aborted.ts'
+import type { Clock, Timer } from '../time/clock.ts'
+import { untilAborted } from '../time/until-aborted.ts'
 import { type Caller, FairQueue, type Leave } from './fair-queue.ts'
 import { type BrakeOptions, FloodBrake } from './flood-brake.ts'
 

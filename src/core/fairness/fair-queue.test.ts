@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { FairQueue, hasFairShare, type Leave } from './fair-queue.ts'
 
 const LIMIT = 8

@@ -9,7 +9,7 @@
  *
  * **Read in this order:** this file, `pool-turns.ts` for connections, `admission.ts` for the event loop.
  */
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 
 /** Who a statement runs for: a user, a client's address or a session. Objects are compared by identity. */
 export type Caller = object | string

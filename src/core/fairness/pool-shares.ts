@@ -17,7 +17,7 @@
  * With `deferBegin`, the write pool's transactions can fill a replica's pool too. Only then does a replica get a spare connection.
  */
 import type { Node } from '../node/node.ts'
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 import { type Caller, FairQueue, type Leave } from './fair-queue.ts'
 
 /** The part of a divided pool for which a connection counts. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { PoolTurns } from './pool-turns.ts'
 
 /** A pool without a free connection, whose requests the test answers. */

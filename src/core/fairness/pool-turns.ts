@@ -10,8 +10,8 @@
  * A request that stops waiting leaves both queues at once, so a long queue costs only time.
  */
 
-import type { Clock, Timer } from '../support/clock.ts'
-import { queueMicrotask } from '../support/timers.ts'
+import type { Clock, Timer } from '../time/clock.ts'
+import { queueMicrotask } from '../time/timers.ts'
 import type { ConnectionWait } from './connection-wait.ts'
 import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.ts'
 import type { Share } from './pool-shares.ts'

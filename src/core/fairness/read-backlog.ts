@@ -7,8 +7,9 @@
  *
  * This slows no read down, because the reads ahead of it are enough to keep every connection busy.
  */
-import type { Clock } from '../support/clock.ts'
+
 import { MAX_TIMER_MS } from '../support/kinds.ts'
+import type { Clock } from '../time/clock.ts'
 import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.ts'
 
 /** With so many requests in progress, the backlog applies. Each caller may then begin as many again. */

@@ -22,8 +22,8 @@ import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import type { Guarantee } from '../position/guarantee.ts'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
-import { batched } from '../support/batched.ts'
 import { describeError } from '../support/describe-error.ts'
+import { batched } from '../time/batched.ts'
 import type { PositionQueries } from './position-queries.ts'
 
 /** A read that a replica has answered. */

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import type { Clock } from '../support/clock.ts'
 import { ConfigurationError } from '../support/errors.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import type { Clock } from '../time/clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { ClockDriftError, CounterOverflowError, HybridLogicalClock, packStamp, unpackStamp } from './hybrid-logical-clock.ts'
 import { MAX_OFFSET, Position } from './position.ts'
 

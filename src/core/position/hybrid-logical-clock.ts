@@ -18,10 +18,11 @@
  * before any stamp beyond it is given out, and the next life begins above the bound. The bound also covers what was received: an
  * event of the next life comes after it, too.
  */
-import type { Clock } from '../support/clock.ts'
+
 import { ConfigurationError, TidemarkError } from '../support/errors.ts'
 import { CALLBACK, having, number } from '../support/kinds.ts'
 import { checkOptions, type Kinds } from '../support/options.ts'
+import type { Clock } from '../time/clock.ts'
 
 const COUNTER_BITS = 16n
 const MAX_COUNTER = 0xffff

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { answer, newCluster } from '../../../test/core/fixtures.ts'
 import { OperatorLog } from '../events/operator-log.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { ClockCheck } from './clock-check.ts'
 
 /** The primary answers at once. The replica's first answer has taken `roundTripMs`, and its later ones take no time. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { clusterAt } from '../../../test/core/fixtures.ts'
 import { WaitingRoom } from '../cluster/waiting-room.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { DEFAULT_LADDER } from './fastest.ts'
 import { NO_FENCE } from './fence.ts'
 import { Router } from './router.ts'

@@ -25,10 +25,10 @@
  *   primary just because other reports are slow, so it stays as long as any single read is running there.
  */
 
+import { inBackground } from '../context/in-background.ts'
 import type { Node } from '../node/node.ts'
 import type { StatementKey } from '../node/read-times.ts'
-import type { Clock, Timer } from '../support/clock.ts'
-import { inBackground } from '../support/in-background.ts'
+import type { Clock, Timer } from '../time/clock.ts'
 import { rulesOf } from './ladder.ts'
 import { usesPrimary } from './primary.ts'
 import { isForReplicasOnly, type ReadPlacement } from './replicas-only.ts'

@@ -2,8 +2,8 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { expect, test } from 'vitest'
 import { newCluster } from '../../../test/core/fixtures.ts'
-import { systemClock } from '../support/clock.ts'
-import { VirtualClock } from '../support/virtual-clock.ts'
+import { systemClock } from '../time/clock.ts'
+import { VirtualClock } from '../time/virtual-clock.ts'
 import { ReadCost } from './read-cost.ts'
 
 const node = newCluster([]).node('p')

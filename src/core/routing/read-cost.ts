@@ -10,7 +10,7 @@
  *   process gets its answers late, which says nothing about the server.
  */
 import type { Node } from '../node/node.ts'
-import type { Clock, Timer } from '../support/clock.ts'
+import type { Clock, Timer } from '../time/clock.ts'
 
 /** A read may wait for this share of its own duration, besides its allowance (`wait-allowance.ts`). */
 export const WAIT_SHARE = 0.5

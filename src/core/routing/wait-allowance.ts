@@ -17,7 +17,7 @@
  * **Who has one.** Each HTTP request, session or client of the proxy. All other reads of the process share one, because nothing shows
  * which of them follow each other. Concurrent waits count once, so the limit holds for any chain among them.
  */
-import type { Clock } from '../support/clock.ts'
+import type { Clock } from '../time/clock.ts'
 
 /** The whole allowance, and so the longest single wait. Milliseconds. */
 export const LATEST_WAIT_MS = 10

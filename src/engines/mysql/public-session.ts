@@ -2,7 +2,7 @@
 
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
 import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.ts'
-import type { CachedValue, SqlSession } from '../sql/public-session.ts'
+import type { CachedValue, SqlSession } from '../sql/sessions/public-session.ts'
 import type { Result } from './driver/request.ts'
 
 /** An open transaction. All its statements run on one connection. */

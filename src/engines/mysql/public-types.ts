@@ -1,7 +1,7 @@
 /** The members of the database object that have the driver's types. */
 
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
-import type { NodeStatus as CoreStatus } from '../../core/database/node-status.ts'
+import type { NodeStatus as CoreStatus } from '../../database/node-status.ts'
 import type { QueryOptions } from '../sql/options/session-options.ts'
 import type { SqlBackground } from '../sql/public-database.ts'
 import type { Result } from './driver/request.ts'

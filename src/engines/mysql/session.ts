@@ -2,7 +2,7 @@
 
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
 import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.ts'
-import { RolledBackError, SqlSessionImpl } from '../sql/session.ts'
+import { RolledBackError, SqlSessionImpl } from '../sql/sessions/session.ts'
 import { errnoOf } from './driver/driver-errors.ts'
 import { type Request, type Result, requestOf } from './driver/request.ts'
 import type { MysqlTypes } from './mysql-types.ts'

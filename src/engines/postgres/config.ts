@@ -1,8 +1,14 @@
 /** The configuration of Tidemark for PostgreSQL. */
 import type pg from 'pg'
 import type { TokenStore } from '../../modes/sessions/store/token-store.ts'
-import { type AuthorityFunction, DEFAULTS, type MonitorOptions, type SqlConfig, type SqlNodeOptions } from '../sql/config.ts'
-import type { SqlNodeSpec } from '../sql/node-specs.ts'
+import {
+  type AuthorityFunction,
+  DEFAULTS,
+  type MonitorOptions,
+  type SqlConfig,
+  type SqlNodeOptions,
+} from '../sql/config/config.ts'
+import type { SqlNodeSpec } from '../sql/config/node-specs.ts'
 import type { PostgresTokenStoreFactory } from './tables/postgres-token-store.ts'
 
 export { type AuthorityFunction, DEFAULTS, type MonitorOptions }

@@ -3,10 +3,10 @@ export type { AuthorityStatus } from '../../core/cluster/authority.ts'
 export { NoPrimaryError, OutcomeUnknownError } from '../../core/execution/errors.ts'
 export type { RoutingOptions } from '../sql/options/routing-options.ts'
 export type { QueryOptions, TransactionOptions } from '../sql/options/session-options.ts'
-export { RolledBackError } from '../sql/session.ts'
+export { RolledBackError } from '../sql/sessions/session.ts'
+export { NoSessionError, type WritesWithoutSession } from '../sql/sessions/writes-without-session.ts'
 export { NeedsPrimaryError } from '../sql/statement/needs-primary-error.ts'
 export type { Canary, CanaryOptions } from '../sql/tables/canary.ts'
-export { NoSessionError, type WritesWithoutSession } from '../sql/writes-without-session.ts'
 export type {
   AuthorityFunction,
   AuthorityOption,

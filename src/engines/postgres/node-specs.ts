@@ -3,9 +3,17 @@ import type pg from 'pg'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import { ANYTHING, FLAG, having, object } from '../../core/support/kinds.ts'
 import { checkOptions, type Kinds } from '../../core/support/options.ts'
-import { MONITOR_OPTIONS, NODES, SQL_OPTIONS, unquoted } from '../sql/config.ts'
+import { MONITOR_OPTIONS, NODES, SQL_OPTIONS, unquoted } from '../sql/config/config.ts'
+import {
+  type Addressing,
+  inDirectUrl,
+  joiningServer,
+  type Server,
+  serversIn,
+  serversOf,
+  toOptions,
+} from '../sql/config/node-specs.ts'
 import { HAS_READERS } from '../sql/connections/separate-pools.ts'
-import { type Addressing, inDirectUrl, joiningServer, type Server, serversIn, serversOf, toOptions } from '../sql/node-specs.ts'
 import type { NodeAddress, NodeOptions, PostgresNodeSpec, TidemarkConfig } from './config.ts'
 import { checkDriver } from './driver/check-driver.ts'
 import { checkTls } from './driver/check-tls.ts'

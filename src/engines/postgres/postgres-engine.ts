@@ -2,8 +2,8 @@
 
 import type { Engine } from '../../core/execution/engine.ts'
 import { LogUnavailable } from '../../core/execution/log-part.ts'
-import type { Clock } from '../../core/support/clock.ts'
-import { connectLimitOf } from '../sql/config.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { connectLimitOf } from '../sql/config/config.ts'
 import type { PostgresNodeSpec, TidemarkConfig } from './config.ts'
 import { authorityOf } from './connections/authority.ts'
 import { ENTRY_BOARD } from './connections/entry-board.ts'

@@ -2,7 +2,7 @@
 
 import type pg from 'pg'
 import type { QueryOptions, StepOptions } from '../sql/options/session-options.ts'
-import type { CachedValue, SqlSession } from '../sql/public-session.ts'
+import type { CachedValue, SqlSession } from '../sql/sessions/public-session.ts'
 import type { QueryInput } from './driver/driver.ts'
 
 /** An open transaction. All its statements run on one connection. */

@@ -2,7 +2,7 @@
 
 import type pg from 'pg'
 import type { QueryOptions, TransactionOptions } from '../sql/options/session-options.ts'
-import { SqlSessionImpl } from '../sql/session.ts'
+import { SqlSessionImpl } from '../sql/sessions/session.ts'
 import type { QueryInput } from './driver/driver.ts'
 import type { PostgresTypes } from './postgres-types.ts'
 import type { PostgresSession, Transaction } from './public-session.ts'

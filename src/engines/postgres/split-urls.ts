@@ -1,6 +1,6 @@
 /** Finds PostgreSQL's connection strings in a text. No error quotes the text, since it may hold a password. */
 import { ConfigurationError } from '../../core/support/errors.ts'
-import { SCHEME, showsPassword, splitHosts, splitList } from '../sql/split-urls.ts'
+import { SCHEME, showsPassword, splitHosts, splitList } from '../sql/config/split-urls.ts'
 
 export { splitList }
 

@@ -1,6 +1,7 @@
 /** Runs the statements for Tidemark's own tables: the tables of a token store, and the table for regions. */
-import type { Database } from '../../core/database/database.ts'
+
 import type { NodeLease } from '../../core/execution/execution-context.ts'
+import type { Database } from '../../database/database.ts'
 import { onPrimaryForStore } from '../sql/tables/store-connection.ts'
 import type { PostgresNodeSpec } from './config.ts'
 import type { Lease } from './connections/application/lease.ts'

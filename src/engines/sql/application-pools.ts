@@ -4,12 +4,12 @@ import type { Scope } from '../../core/execution/execution-context.ts'
 import type { Guarantee } from '../../core/position/guarantee.ts'
 import { isTokenless } from '../../core/position/guarantee.ts'
 import type { Assembly } from './assemble.ts'
-import type { CurrentScope } from './current-scope.ts'
 import type { DatabaseTypes, PoolKind, PoolParts } from './dialect.ts'
 import type { PoolSide } from './options/query-options.ts'
+import type { CurrentScope } from './sessions/current-scope.ts'
+import { WriteGuard } from './sessions/writes-without-session.ts'
 import type { NodeOf } from './statement/sql-types.ts'
 import { KINDS, type TwoPools } from './two-pools.ts'
-import { WriteGuard } from './writes-without-session.ts'
 
 type OwnPoolParts = Pick<PoolParts<never, never>, 'scope'> &
   Partial<Pick<PoolParts<never, never>, 'announce' | 'onEnd' | 'work'>> &

@@ -1,14 +1,14 @@
 /** Builds the parts of a database that `close()` ends. A reopening builds them again. */
 
-import { Database } from '../../core/database/database.ts'
+import { Database } from '../../database/database.ts'
 import type { TokenCodec } from '../../modes/sessions/token/codec.ts'
-import type { SqlConfig } from './config.ts'
+import type { SqlConfig } from './config/config.ts'
+import { guaranteeOf } from './config/default-guarantee.ts'
+import { dryRunRemedies } from './config/dry-run-remedies.ts'
 import { idleAfterMsFor } from './connections/idle-after.ts'
-import type { CurrentScope } from './current-scope.ts'
-import { guaranteeOf } from './default-guarantee.ts'
 import type { Core, DatabaseTypes, EngineHost, SqlDialect, StatementsOf } from './dialect.ts'
-import { dryRunRemedies } from './dry-run-remedies.ts'
 import { Opening } from './send/opening.ts'
+import type { CurrentScope } from './sessions/current-scope.ts'
 
 export interface Assembly<T extends DatabaseTypes> {
   /** With the default guarantee filled in. */

@@ -1,13 +1,13 @@
 /** What an application sees of the object that `tidemark()` returns, on any SQL engine. `database.ts` implements it. */
 
 import type { AuthorityStatus } from '../../core/cluster/authority.ts'
-import type { Audience } from '../../core/database/audience.ts'
-import type { ExplainOptions } from '../../core/database/explain-next-read.ts'
 import type { FrequentWrite, PrimaryStatement } from '../../core/events/primary-statements.ts'
 import type { Stats } from '../../core/events/stats.ts'
 import type { Explanation } from '../../core/routing/explain.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
+import type { ExplainOptions } from '../../database/explain-next-read.ts'
 import type { SessionOptions, Tokens } from '../../modes/sessions/session/session.ts'
+import type { Audience } from '../../modes/sessions/store/audience.ts'
 import type { RoutingOptions } from './options/routing-options.ts'
 import type { Canary, CanaryOptions } from './tables/canary.ts'
 

@@ -2,7 +2,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { requirePeer } from '../../core/support/require-peer.ts'
-import { setImmediate } from '../../core/support/timers.ts'
+import { setImmediate } from '../../core/time/timers.ts'
 import { noteEnd } from './node-headers.ts'
 
 /** The module in which Next.js 15 and 16 keep the kind of the present work. It is never bundled, so there is one copy. */

@@ -1,8 +1,8 @@
 /** Where the shared cache keeps its values: the interface of a store, and a store in this process's memory. */
 import { LRUCache } from 'lru-cache'
-import { systemClock } from '../../core/support/clock.ts'
 import { CALLBACK, MAX_ENTRIES, number } from '../../core/support/kinds.ts'
 import { checkOptions } from '../../core/support/options.ts'
+import { systemClock } from '../../core/time/clock.ts'
 
 /**
  * A key-value store with compare-and-set, which several processes may share. `fencedCache()` keeps its values in it.

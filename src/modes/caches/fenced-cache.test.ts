@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { SECRET } from '../../../test/core/fixtures.ts'
 import { Position } from '../../core/position/position.ts'
-import { VirtualClock } from '../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../core/time/virtual-clock.ts'
 import { Session, type SessionContext } from '../sessions/session/session.ts'
 import { TokenCodec } from '../sessions/token/codec.ts'
 import { memoryCacheStore } from './cache-store.ts'

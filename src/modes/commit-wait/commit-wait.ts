@@ -38,7 +38,7 @@
  *
  * **Outside this folder,** under `src`:
  *
- * - `core/database/commit-wait-parts.ts` connects commit wait to an engine.
+ * - `database/commit-wait-parts.ts` connects commit wait to an engine.
  * - `core/write/writes.ts` and `core/transaction/transaction.ts` begin the holds.
  * - `core/latest/latest-fences.ts` gives a read its fence. `modes/order/bookmark.ts` records what a caller has seen.
  * - `modes/caches/fenced-cache.ts` needs the primary's present position, because writes do not wait for caches.
@@ -51,8 +51,8 @@ import type { Target } from '../../core/cluster/target.ts'
 import { publish } from '../../core/events/events.ts'
 import type { Position } from '../../core/position/position.ts'
 import { COMMITTED, type WritePolicy } from '../../core/routing/write-policy.ts'
-import { type Moment, momentOf, sleepUntil } from '../../core/support/moment.ts'
-import { settleWithin } from '../../core/support/settle-within.ts'
+import { type Moment, momentOf, sleepUntil } from '../../core/time/moment.ts'
+import { settleWithin } from '../../core/time/settle-within.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { AwaitedReplicas } from './awaited-replicas.ts'

@@ -3,7 +3,7 @@ import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Monitor } from '../../core/cluster/monitor.ts'
 import type { FencePosition } from '../../core/routing/fence.ts'
 import type { Router } from '../../core/routing/router.ts'
-import type { Clock } from '../../core/support/clock.ts'
+import type { Clock } from '../../core/time/clock.ts'
 import type { Ceiling } from '../order/bookmark.ts'
 
 export interface CommitWaitContext {

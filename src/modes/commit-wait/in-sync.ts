@@ -39,10 +39,11 @@
  * **Known limits.** A reader without an entry can miss a write if its bound is greater than the writer's. Behind a pooler it
  * also takes up to a lease to find a new entry, and can miss that writer's commits meanwhile if it has another replica.
  */
+
+import { inBackground } from '../../core/context/in-background.ts'
 import type { Node } from '../../core/node/node.ts'
-import type { Timer } from '../../core/support/clock.ts'
-import { inBackground } from '../../core/support/in-background.ts'
-import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../../core/support/moment.ts'
+import type { Timer } from '../../core/time/clock.ts'
+import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../../core/time/moment.ts'
 import {
   CLOCK_MARGIN,
   type EntriesAnswer,

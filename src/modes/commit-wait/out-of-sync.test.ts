@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { clusterAt, fallSilent } from '../../../test/core/fixtures.ts'
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import { OperatorLog } from '../../core/events/operator-log.ts'
-import { VirtualClock } from '../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../core/time/virtual-clock.ts'
 import type { InSync } from './in-sync.ts'
 import { syncLogger } from './out-of-sync.ts'
 

@@ -1,6 +1,6 @@
 /** The reader's side of `in-sync.ts`: which replicas may serve by a recent position of the primary, and since when. */
 import type { Node } from '../../core/node/node.ts'
-import { isWithin, LONG_AGO, type Moment } from '../../core/support/moment.ts'
+import { isWithin, LONG_AGO, type Moment } from '../../core/time/moment.ts'
 import { CLOCK_MARGIN, GRACE_MS, LEASE_MS } from './entry.ts'
 
 /** Replaced as a whole by every change. A position counts only for the admission under which its query was sent. */

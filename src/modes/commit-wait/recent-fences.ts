@@ -13,8 +13,8 @@
  */
 
 import { admits, type Fence, type FencePosition, opens } from '../../core/routing/fence.ts'
-import type { Timer } from '../../core/support/clock.ts'
-import { isWithin, type Moment, momentOf } from '../../core/support/moment.ts'
+import type { Timer } from '../../core/time/clock.ts'
+import { isWithin, type Moment, momentOf } from '../../core/time/moment.ts'
 import type { CommitWaitContext, PrimaryPositions } from './context.ts'
 import type { InSync } from './in-sync.ts'
 import type { AdmittedReplicas } from './read-lease.ts'

@@ -10,7 +10,7 @@ import type { Monitor } from '../../core/cluster/monitor.ts'
 import type { WaitingRoom } from '../../core/cluster/waiting-room.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Position } from '../../core/position/position.ts'
-import type { Clock } from '../../core/support/clock.ts'
+import type { Clock } from '../../core/time/clock.ts'
 
 /** A replica is out of sync when it has been late for this long. An unusable replica is out of sync at once. */
 const LEAVE_MS = 500

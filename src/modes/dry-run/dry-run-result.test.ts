@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Histogram } from '../../core/events/histogram.ts'
 import type { Counts } from '../../core/events/stats.ts'
-import { abbreviateRead } from './abbreviate-read.ts'
+import { abbreviateRead } from '../../core/notices/abbreviate-read.ts'
 import { type DryRunFacts, dryRunResult } from './dry-run-result.ts'
 
 function lagOf(...samples: number[]) {

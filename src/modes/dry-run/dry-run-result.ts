@@ -3,9 +3,9 @@ import { type HistogramSnapshot, quantile } from '../../core/events/histogram.ts
 import type { Listed } from '../../core/events/primary-statements.ts'
 import { type ReadCounts, reasonsByTime } from '../../core/events/read-time.ts'
 import type { Counts } from '../../core/events/stats.ts'
+import { abbreviateRead } from '../../core/notices/abbreviate-read.ts'
+import { ADVICE, BEHIND_WITH_LATEST, type Remedies } from '../../core/notices/advice.ts'
 import type { Guarantee } from '../../core/position/guarantee.ts'
-import { abbreviateRead } from './abbreviate-read.ts'
-import { ADVICE, BEHIND_WITH_LATEST, type Remedies } from './advice.ts'
 
 /** With fewer reads, the application's startup would decide the result. */
 export const MIN_READS = 100

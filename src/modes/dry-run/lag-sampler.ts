@@ -14,12 +14,12 @@
  */
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Monitor } from '../../core/cluster/monitor.ts'
+import { inBackground } from '../../core/context/in-background.ts'
 import type { Node } from '../../core/node/node.ts'
 import { Position } from '../../core/position/position.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
 import { LATEST_WAIT_MS } from '../../core/routing/wait-allowance.ts'
-import type { Clock, Timer } from '../../core/support/clock.ts'
-import { inBackground } from '../../core/support/in-background.ts'
+import type { Clock, Timer } from '../../core/time/clock.ts'
 
 /** The regular polls reveal a longer lag. */
 const MAX_DELAY_MS = 500

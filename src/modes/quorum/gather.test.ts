@@ -4,7 +4,7 @@ import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import type { Node } from '../../core/node/node.ts'
 import { NO_FENCE } from '../../core/routing/fence.ts'
 import { Reroute } from '../../core/routing/reroute.ts'
-import { systemClock } from '../../core/support/clock.ts'
+import { systemClock } from '../../core/time/clock.ts'
 import { gatherFreshest } from './gather.ts'
 
 const A_LONG_TIME_MS = 600_000

@@ -14,7 +14,7 @@ import type { Observation } from '../../core/position/timeline.ts'
 import { admits, entriesOf, type Fence, opens } from '../../core/routing/fence.ts'
 import type { Gather } from '../../core/routing/ladder.ts'
 import { NoQuorum } from '../../core/routing/reroute.ts'
-import type { Clock, Timer } from '../../core/support/clock.ts'
+import type { Clock, Timer } from '../../core/time/clock.ts'
 import { type QuorumConnections, StillQueued } from './quorum-connections.ts'
 import { proveTimeline, reportedPosition, UnprovenPosition } from './quorum-position.ts'
 

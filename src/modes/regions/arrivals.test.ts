@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Position } from '../../core/position/position.ts'
-import { VirtualClock } from '../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../core/time/virtual-clock.ts'
 import { Arrivals } from './arrivals.ts'
 
 test('a query for arrivals that gets no answer does not stop requests', async () => {

@@ -1,7 +1,7 @@
 /** Remembers which writes of other regions have arrived in this region, and waits for those that have not. */
 import { Position } from '../../core/position/position.ts'
-import type { Clock } from '../../core/support/clock.ts'
-import { settleWithin } from '../../core/support/settle-within.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { settleWithin } from '../../core/time/settle-within.ts'
 import type { Arrived, RegionRows } from './region-rows.ts'
 
 /** How often the primary is asked which writes have arrived, while a request waits for them. Milliseconds. */

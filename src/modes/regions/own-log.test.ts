@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../core/time/virtual-clock.ts'
 import { OwnLog } from './own-log.ts'
 
 /** A region's log whose rows say where it was when they were written. */

@@ -2,10 +2,11 @@
  * Writes this region's position into a replicated table. By these rows, other regions know which writes of this region
  * have reached them: see `region-rows.ts`.
  */
+
+import { inBackground } from '../../core/context/in-background.ts'
 import type { PositionEntry } from '../../core/position/position.ts'
-import type { Clock, Timer } from '../../core/support/clock.ts'
-import { inBackground } from '../../core/support/in-background.ts'
-import { settleWithin } from '../../core/support/settle-within.ts'
+import type { Clock, Timer } from '../../core/time/clock.ts'
+import { settleWithin } from '../../core/time/settle-within.ts'
 import type { RegionRows } from './region-rows.ts'
 
 /**

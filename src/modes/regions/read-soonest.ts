@@ -14,9 +14,9 @@
  */
 import { publish } from '../../core/events/events.ts'
 import type { Outcome } from '../../core/events/outcome.ts'
-import type { Clock } from '../../core/support/clock.ts'
-import { settleWithin } from '../../core/support/settle-within.ts'
-import { untilAborted } from '../../core/support/until-aborted.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import { settleWithin } from '../../core/time/settle-within.ts'
+import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { ReadFacts } from '../sessions/session/request-needs.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { type History, includesHistory } from '../sessions/token/history.ts'

@@ -12,7 +12,7 @@
  * probe that a failover has lost.
  */
 import { Position } from '../../core/position/position.ts'
-import type { Clock, Timer } from '../../core/support/clock.ts'
+import type { Clock, Timer } from '../../core/time/clock.ts'
 import type { Arrivals } from './arrivals.ts'
 
 /** The replication from another region to this one. */

@@ -1,5 +1,5 @@
 import { isTokenless } from '../../core/position/guarantee.ts'
-import { guaranteeOf } from '../../engines/sql/default-guarantee.ts'
+import { guaranteeOf } from '../../engines/sql/config/default-guarantee.ts'
 import type { Attachment } from './attachment.ts'
 import type { AttachOptions } from './contract/options.ts'
 

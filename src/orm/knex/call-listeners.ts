@@ -1,7 +1,7 @@
 /** Calls listeners of Knex's pool that get a connection. As in Knex, their errors go to its logger. */
 import { EventEmitter } from 'node:events'
-import { systemClock } from '../../core/support/clock.ts'
-import { settleWithin } from '../../core/support/settle-within.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { settleWithin } from '../../core/time/settle-within.ts'
 import { isSqlError, nextTurn, StatementWatch } from '../../engines/sql/connections/statement-watch.ts'
 import type { KnexClient, KnexConnection } from './internals.ts'
 

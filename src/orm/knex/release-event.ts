@@ -4,7 +4,7 @@
  * with each read until writes starve. So they are skipped. The listeners are still called, because they may count.
  */
 import { EventEmitter } from 'node:events'
-import { nextTick } from '../../core/support/timers.ts'
+import { nextTick } from '../../core/time/timers.ts'
 import { SENDING_METHODS } from '../../engines/sql/connections/statement-watch.ts'
 import type { Attachment } from '../attach/attachment.ts'
 import { startListeners } from './call-listeners.ts'

@@ -5,8 +5,8 @@
  * run its migrations after that.
  */
 import type { Lease } from '../../core/execution/engine.ts'
-import { systemClock } from '../../core/support/clock.ts'
-import { settleWithin } from '../../core/support/settle-within.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { settleWithin } from '../../core/time/settle-within.ts'
 import type { Attachment } from '../attach/attachment.ts'
 import type { AttachedNode, Connection } from '../attach/contract/orm-engine.ts'
 import { wrapMethod } from '../attach/hooks/wrap-method.ts'

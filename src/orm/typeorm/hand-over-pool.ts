@@ -4,7 +4,7 @@
  */
 
 import { EventEmitter } from 'node:events'
-import { setImmediate } from '../../core/support/timers.ts'
+import { setImmediate } from '../../core/time/timers.ts'
 import { type IgnoredHook, ownPatchOf } from '../attach/hooks/ignored-hooks.ts'
 import { wrapMethod } from '../attach/hooks/wrap-method.ts'
 import type { OwnPool } from './internals.ts'

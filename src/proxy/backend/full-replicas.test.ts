@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../core/time/virtual-clock.ts'
 import { FullReplicas } from './full-replicas.ts'
 
 test('a pause is short at first, doubles while refusals continue, and starts over after a quiet time', async () => {

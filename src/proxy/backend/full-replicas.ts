@@ -4,8 +4,8 @@
  */
 import type { FailedSetups } from '../../core/execution/failed-setups.ts'
 import type { Node } from '../../core/node/node.ts'
-import type { Clock } from '../../core/support/clock.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
+import type { Clock } from '../../core/time/clock.ts'
 import type { Login } from '../login/open-server.ts'
 
 const FIRST_PAUSE_MS = 250

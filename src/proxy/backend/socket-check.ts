@@ -6,8 +6,9 @@
  * postmaster tells whether both have reached the same server. A primary has every write in whichever incarnation, so
  * for a known one that start is enough.
  */
-import type { Database } from '../../core/database/database.ts'
-import { untilAborted } from '../../core/support/until-aborted.ts'
+
+import { untilAborted } from '../../core/time/until-aborted.ts'
+import type { Database } from '../../database/database.ts'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
 import { isSameStart, startOf } from '../../engines/postgres/server/position-query.ts'
 import type { Login } from '../login/open-server.ts'

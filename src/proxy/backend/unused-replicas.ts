@@ -4,7 +4,7 @@ import { listen } from '../../core/events/events.ts'
 import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
 import { describeError } from '../../core/support/describe-error.ts'
-import { HYSTERESIS_DEFAULTS } from '../../core/support/hysteresis.ts'
+import { HYSTERESIS_DEFAULTS } from '../../core/time/hysteresis.ts'
 import type { ProxyDatabase } from './connector.ts'
 
 /** Health checks read no table, and a hint or the off switch means the primary. */

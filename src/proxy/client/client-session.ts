@@ -3,7 +3,7 @@
 import type { Socket } from 'node:net'
 import type { PrimaryStatements } from '../../core/events/primary-statements.ts'
 import { statementLog } from '../../core/events/statement-log.ts'
-import { untilAborted } from '../../core/support/until-aborted.ts'
+import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { Context } from '../backend/context.ts'
 import type { Receiver, ServerConnection } from '../backend/server-connection.ts'
 import type { WireStep } from '../backend/step.ts'

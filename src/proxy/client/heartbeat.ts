@@ -8,7 +8,7 @@
  * time-outs anew. An idle client causes none, so the time-outs still end it, at most one interval late. Turning them off
  * instead would leave a transaction's locks behind when the proxy is cut off.
  */
-import type { Timer } from '../../core/support/clock.ts'
+import type { Timer } from '../../core/time/clock.ts'
 import { STATUS } from '../wire/index.ts'
 import type { Client } from './state/client.ts'
 

@@ -6,10 +6,10 @@
  */
 
 import { createHash } from 'node:crypto'
-import { systemClock } from '../../core/support/clock.ts'
 import { having, number } from '../../core/support/kinds.ts'
 import type { Kinds } from '../../core/support/options.ts'
-import { within } from '../../core/support/settle-within.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { within } from '../../core/time/settle-within.ts'
 
 /** A client of the package `redis` (node-redis), or any object that sends a command given as strings. */
 export interface NodeRedisClient {

@@ -3,10 +3,10 @@
  * `testEngine` can test the engine.
  */
 
-import type { Executor } from '../../core/database/public-executor.ts'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
-import type { Clock } from '../../core/support/clock.ts'
+import type { Clock } from '../../core/time/clock.ts'
+import type { Executor } from '../../database/public-executor.ts'
 import type { Session } from '../../modes/sessions/session/public-session.ts'
 
 /** Abilities that an engine or its test cluster may lack. */

@@ -1,8 +1,8 @@
 /** What the tools (`verify`, `chaos` and the other commands) need from a kind of database. Outside this folder they name none. */
 
-import type { DatabaseConfig } from '../../core/database/database-config.ts'
 import type { Stats } from '../../core/events/stats.ts'
 import type { Role } from '../../core/position/timeline.ts'
+import type { DatabaseConfig } from '../../database/database-config.ts'
 import type { Session } from '../../modes/sessions/session/public-session.ts'
 import type { SessionOptions, Tokens } from '../../modes/sessions/session/session.ts'
 import type { TokenStore } from '../../modes/sessions/store/token-store.ts'

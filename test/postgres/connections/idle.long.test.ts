@@ -1,6 +1,6 @@
 /** An idle process: what it costs the servers, and how it handles a request after the servers have changed. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Clock, systemClock } from '../../../src/core/support/clock.ts'
+import { type Clock, systemClock } from '../../../src/core/time/clock.ts'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { DEFAULT_POLL_TIMEOUT, openWaiting, until } from '../../support/database.ts'

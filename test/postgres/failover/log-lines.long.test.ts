@@ -1,7 +1,7 @@
 /** The log of an application while its servers fail: exactly the lines that an operator needs, each once. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
-import { systemClock } from '../../../src/core/support/clock.ts'
+import { systemClock } from '../../../src/core/time/clock.ts'
 import type { Tidemark } from '../../../src/engines/postgres/index.ts'
 import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'

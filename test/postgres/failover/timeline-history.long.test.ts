@@ -2,7 +2,7 @@
 import { appendFile } from 'node:fs/promises'
 import pg from 'pg'
 import { afterEach, expect, test } from 'vitest'
-import { systemClock } from '../../../src/core/support/clock.ts'
+import { systemClock } from '../../../src/core/time/clock.ts'
 import {
   parseTimelineHistory,
   readTimelineHistory,

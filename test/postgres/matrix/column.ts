@@ -1,5 +1,5 @@
 /** One column of the matrix: all presets and patterns at once on one cluster whose replicas lag, before, during, after a promotion. */
-import { PRESET_NAMES, type PresetName } from '../../../src/core/routing/presets.ts'
+import { PRESET_NAMES, type PresetName } from '../../../src/database/presets.ts'
 import type { Tidemark } from '../../../src/engines/postgres/index.ts'
 import { memoryTokenStore } from '../../../src/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'

@@ -3,7 +3,7 @@
 import { Socket } from 'node:net'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { systemClock } from '../../../src/core/support/clock.ts'
+import { systemClock } from '../../../src/core/time/clock.ts'
 import { probePoolMode } from '../../../src/engines/postgres/connections/identify/pool-mode.ts'
 import type { TidemarkConfig } from '../../../src/engines/postgres/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'

@@ -37,7 +37,7 @@ const UNSOUND = {
   latestEndLsn: [TABLE, SOUND, positionsOf('latest_end_lsn', "pg_stat_subscription ON roname = 'pg_' || subid")],
   withoutFirstRow: [TABLE, ` HAVING min(position) = '\${FIRST}'`, ''],
   unfencedWrite: [
-    'core/database/executor.js',
+    'database/executor.js',
     'return this.#gate.whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.read === undefined)',
     'return this.#writes.write(scope, options, send)',
   ],

@@ -1,7 +1,8 @@
 /** MySQL and MariaDB for `tidemark status`. */
-import { systemClock } from '../../../core/support/clock.ts'
+
 import { describeError } from '../../../core/support/describe-error.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import { systemClock } from '../../../core/time/clock.ts'
 import type { Admin, AdminConfig, ServerGroup } from '../../sql/admin/admin.ts'
 import { type MysqlNodeSpec, nodeSpecs, type TidemarkConfig } from '../config.ts'
 import { type Driver, requireDriver } from '../driver/driver.ts'

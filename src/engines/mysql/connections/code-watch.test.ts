@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { analyse } from '../statement/analyse.ts'
 import { CodeWatch } from './code-watch.ts'
 

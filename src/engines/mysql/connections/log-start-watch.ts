@@ -1,5 +1,5 @@
 /** Remembers where a MariaDB replica's binary log begins, so that polls need not read the log. */
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { isServerError } from '../driver/driver-errors.ts'
 import type { Row, RunQuery } from '../server/internal-queries.ts'
 import { type LogStart, queryLogStart } from '../server/log-start.ts'

@@ -6,7 +6,7 @@
  * adds the option to the replica alone, and all works until the primary restarts.
  */
 import type { PoolOptions } from 'mysql2'
-import type { Executor } from '../../../core/database/executor.ts'
+import type { Executor } from '../../../database/executor.ts'
 import { isMariadb } from '../server/internal-queries.ts'
 import type { Lease } from './lease.ts'
 import type { MysqlNode } from './mysql-node.ts'

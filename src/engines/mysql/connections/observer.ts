@@ -18,7 +18,7 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { Node } from '../../../core/node/node.ts'
 import type { Observation, Role } from '../../../core/position/timeline.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { isServerError } from '../driver/driver-errors.ts'
 import { type Filter, queryLogFilters } from '../server/filters.ts'
 import { GROUP, type Row, type RunQuery, variablesIn } from '../server/internal-queries.ts'

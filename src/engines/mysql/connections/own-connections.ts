@@ -1,7 +1,7 @@
 /** Tidemark's own connections to one server. Each purpose has its own, so none waits behind the application, or another. */
 import type { PoolOptions } from 'mysql2'
-import type { Clock } from '../../../core/support/clock.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import type { MysqlNodeSpec } from '../config.ts'
 import type { Connections } from './connections.ts'
 import type { Lease } from './lease.ts'

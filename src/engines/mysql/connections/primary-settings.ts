@@ -2,7 +2,7 @@
  * Keeps the settings of all connections those of the primary's newest login, so that a replica answers as the primary
  * would. When a login shows new ones, as after `SET GLOBAL time_zone`, older connections are replaced.
  */
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { isServerError } from '../driver/driver-errors.ts'
 import type { Row, RunQuery } from '../server/internal-queries.ts'
 import { adopt, type LoginSettings } from '../server/session-settings.ts'

@@ -3,7 +3,7 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { Node } from '../../../core/node/node.ts'
 import type { Observation } from '../../../core/position/timeline.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { MysqlNodeSpec } from '../config.ts'
 import { isServerError } from '../driver/driver-errors.ts'
 import { LOCATE, PLAIN_CHECK, POSITION } from '../server/internal-queries.ts'

@@ -6,12 +6,12 @@
  * later queries ask only for a few of those that it lacked.
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
+import { inBackground } from '../../../core/context/in-background.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Node } from '../../../core/node/node.ts'
-import type { Clock } from '../../../core/support/clock.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
-import { inBackground } from '../../../core/support/in-background.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import { isServerError } from '../driver/driver-errors.ts'
 import type { RunQuery } from '../server/internal-queries.ts'
 import { queryZones, zoneNames } from '../server/zone-query.ts'

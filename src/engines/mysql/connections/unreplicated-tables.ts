@@ -9,13 +9,14 @@
  * A view counts as soon as any table does, since its definition may be hidden. A name never leaves the list: when a
  * filter is removed, the rows that it has dropped stay away.
  */
+
+import { inBackground } from '../../../core/context/in-background.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Node } from '../../../core/node/node.ts'
-import type { Clock } from '../../../core/support/clock.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
-import { inBackground } from '../../../core/support/in-background.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
-import { stopwatch } from '../../../core/support/stopwatch.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
+import { stopwatch } from '../../../core/time/stopwatch.ts'
 import { type Cascade, queryCascades } from '../server/cascades.ts'
 import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.ts'
 import { isOn, type Row, tablesQuery } from '../server/internal-queries.ts'

@@ -6,10 +6,10 @@
  * the last ones count.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Clock } from '../../../core/support/clock.ts'
-import { inBackground } from '../../../core/support/in-background.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
-import { stopwatch } from '../../../core/support/stopwatch.ts'
+import { inBackground } from '../../../core/context/in-background.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
+import { stopwatch } from '../../../core/time/stopwatch.ts'
 import type { RunQuery } from '../server/internal-queries.ts'
 import { type Definition, Definitions, type Dependence, namesUsedBy } from '../statement/definitions.ts'
 import { AWAITED_MS, type CodeWatchContext } from './code-watch.ts'

@@ -1,7 +1,7 @@
 /** Lets a read inherit what its views depend on: the clock, time zones, and the state of one server (`statement/definitions.ts`). */
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Clock } from '../../../core/support/clock.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { StatementOptions } from '../../sql/options/query-options.ts'
 import { asksForReplica } from '../../sql/statement/classified.ts'
 import type { CodeWatch, CodeWatchContext } from '../connections/code-watch.ts'

@@ -1,7 +1,7 @@
 /** Runs the statements of the token store. */
 import { createHash } from 'node:crypto'
-import type { Executor } from '../../../core/database/executor.ts'
 import type { Node } from '../../../core/node/node.ts'
+import type { Executor } from '../../../database/executor.ts'
 import { onPrimaryForStore } from '../../sql/tables/store-connection.ts'
 import type { PrimaryQuery } from '../../sql/tables/table-token-store.ts'
 import type { Lease } from '../connections/lease.ts'

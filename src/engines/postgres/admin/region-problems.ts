@@ -1,6 +1,6 @@
 /** Finds what stops the replication between a region and the other regions, in either direction. */
 
-import { duration } from '../../../core/support/duration.ts'
+import { duration } from '../../../core/time/duration.ts'
 import type { Problem } from '../../sql/admin/admin.ts'
 import { lacksPositions, NEEDS_RULE, type Subscription } from '../regions/subscriptions.ts'
 import type { RegionFacts } from './region-facts.ts'

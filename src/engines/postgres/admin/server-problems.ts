@@ -1,6 +1,6 @@
 /** Finds what endangers the guarantee on a PostgreSQL server, or makes it expensive. Pure functions of the server's answers. */
 
-import { duration } from '../../../core/support/duration.ts'
+import { duration } from '../../../core/time/duration.ts'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.ts'
 import { connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.ts'
 import { isPrimary, longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.ts'

@@ -4,10 +4,10 @@
  */
 import type pg from 'pg'
 import { type Authority, authorityLimitMs } from '../../../core/cluster/authority.ts'
-import type { Clock } from '../../../core/support/clock.ts'
 import { describeValue } from '../../../core/support/describe-value.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
-import { functionAuthority } from '../../sql/function-authority.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { functionAuthority } from '../../sql/config/function-authority.ts'
 import { DEFAULTS, type TidemarkConfig } from '../config.ts'
 import { checkTls } from '../driver/check-tls.ts'
 import { destinationOf } from '../driver/client-config.ts'

@@ -6,7 +6,7 @@
  */
 
 import { promisify } from 'node:util'
-import { setImmediate } from '../../../core/support/timers.ts'
+import { setImmediate } from '../../../core/time/timers.ts'
 import type { Submittable } from './submittable.ts'
 
 type Callback = (error?: unknown) => void

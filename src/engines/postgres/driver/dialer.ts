@@ -9,8 +9,8 @@
 
 import type { Duplex } from 'node:stream'
 import type pg from 'pg'
-import type { Clock, Timer } from '../../../core/support/clock.ts'
-import { type LimitOptions, within } from '../../../core/support/settle-within.ts'
+import type { Clock, Timer } from '../../../core/time/clock.ts'
+import { type LimitOptions, within } from '../../../core/time/settle-within.ts'
 import { connectClient, destroy } from './driver.ts'
 
 /** A server has not answered by the deadline. */

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
-import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { limitLogins } from './limit-logins.ts'
 
 const PASSWORD_REQUEST = Buffer.from('R\0\0\0\x08\0\0\0\x03')

@@ -1,5 +1,5 @@
 import type pg from 'pg'
-import type { Timer } from '../../../core/support/clock.ts'
+import type { Timer } from '../../../core/time/clock.ts'
 import { destroy } from './driver.ts'
 
 /** An option of the pool for adapters: an ORM limits the login separately from the wait for a free connection. */

@@ -6,9 +6,9 @@
  * - for queries that must all reach the same server: {@link OwnConnection.run}
  */
 import type pg from 'pg'
-import type { Clock, Timer } from '../../../core/support/clock.ts'
-import { inBackground } from '../../../core/support/in-background.ts'
-import { type LimitOptions, settleWithin, within } from '../../../core/support/settle-within.ts'
+import { inBackground } from '../../../core/context/in-background.ts'
+import type { Clock, Timer } from '../../../core/time/clock.ts'
+import { type LimitOptions, settleWithin, within } from '../../../core/time/settle-within.ts'
 import { SERVER_LIMIT } from './dialer.ts'
 import { connectClient, type Driver, destroy, OWN_TYPES } from './driver.ts'
 import { codeOf } from './driver-errors.ts'

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import type pg from 'pg'
-import { clearTimeout, setTimeout } from '../../../core/support/timers.ts'
+import { clearTimeout, setTimeout } from '../../../core/time/timers.ts'
 import type { Connection, Driver } from './driver.ts'
 
 /** How long a caller waits for the server to take a cancel request. */

@@ -8,7 +8,7 @@
  */
 import type pg from 'pg'
 import type { Withdraw } from '../../../core/fairness/pool-turns.ts'
-import { queueMicrotask } from '../../../core/support/timers.ts'
+import { queueMicrotask } from '../../../core/time/timers.ts'
 import type { Connection } from './driver.ts'
 
 interface Pending {

@@ -1,6 +1,6 @@
 /** Sends the requests of a plan. */
 import type pg from 'pg'
-import { nextTick, queueMicrotask } from '../../../core/support/timers.ts'
+import { nextTick, queueMicrotask } from '../../../core/time/timers.ts'
 import { OWN_TYPES } from '../server/own-types.ts'
 import { type Connection, prepareInput, type QueryCallback, type QueryInput, send, setPipelined } from './driver.ts'
 import { avoidQueryClass, queryClassOf } from './driver-query.ts'

@@ -1,6 +1,6 @@
 /** One connection for pieces of Tidemark's own work that come in bursts, such as look-ups during a migration. */
 import type pg from 'pg'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { Driver } from './driver.ts'
 import { OwnConnection } from './own-connection.ts'
 

@@ -1,7 +1,7 @@
 /** Cursors, streams and other objects that send themselves: the driver calls them submittables. */
 
 import type { EventEmitter } from 'node:events'
-import { nextTick } from '../../../core/support/timers.ts'
+import { nextTick } from '../../../core/time/timers.ts'
 import { hearInThisContext, inThisContext } from '../../sql/connections/callers-context.ts'
 import { copyValues } from '../../sql/pool/copy-values.ts'
 import { HeldRows } from '../../sql/pool/held-rows.ts'

@@ -3,8 +3,8 @@
  * database is gone, and answer 503 or exit. So it is emitted only for a failure that Tidemark does not absorb.
  */
 import type pg from 'pg'
-import type { Executor } from '../../../core/database/executor.ts'
 import type { Node } from '../../../core/node/node.ts'
+import type { Executor } from '../../../database/executor.ts'
 
 /** `node`: the connection's server. Default: the primary. */
 export function emitPoolError(

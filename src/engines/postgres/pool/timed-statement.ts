@@ -4,7 +4,7 @@
  * At a timeout, the driver closes a connection that pipelines. The client would lose its settings and locks. So
  * Tidemark cancels the statement first, and the connection stays. The driver's own timer is only the last resort.
  */
-import { clearTimeout, setTimeout } from '../../../core/support/timers.ts'
+import { clearTimeout, setTimeout } from '../../../core/time/timers.ts'
 import type { Connection, QueryInput } from '../driver/driver.ts'
 import { DRIVER_TIMEOUT } from '../driver/driver-errors.ts'
 import { timeoutOf } from '../driver/query-timeout.ts'

@@ -1,6 +1,7 @@
 /** Checks at the start of a process whether the regions can tell each other their positions. */
-import type { Database } from '../../../core/database/database.ts'
+
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { Database } from '../../../database/database.ts'
 import type { PostgresNodeSpec } from '../config.ts'
 import type { Lease } from '../connections/application/lease.ts'
 import type { PostgresNode } from '../connections/postgres-node.ts'

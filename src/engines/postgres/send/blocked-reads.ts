@@ -6,8 +6,8 @@
  * Tidemark asks a replica that is behind, and has reads in progress, which of them wait for a lock.
  */
 
-import type { Executor } from '../../../core/database/executor.ts'
 import type { Node } from '../../../core/node/node.ts'
+import type { Executor } from '../../../database/executor.ts'
 import type { Lease } from '../connections/application/lease.ts'
 import type { PostgresNode } from '../connections/postgres-node.ts'
 import { BlockedReadError } from '../driver/driver-errors.ts'

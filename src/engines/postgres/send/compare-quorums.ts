@@ -1,5 +1,5 @@
 /** Compares the write policy with the server's own settings. */
-import type { Database } from '../../../core/database/database.ts'
+import type { Database } from '../../../database/database.ts'
 import type { PostgresNodeSpec } from '../config.ts'
 import type { Lease } from '../connections/application/lease.ts'
 import type { PostgresNode } from '../connections/postgres-node.ts'

@@ -9,7 +9,7 @@
  * would need a transaction block, and some statements cannot run in one. The statement waits for the answer to the SET:
  * pipelined behind a SET that fails, it would commit without the standbys.
  */
-import type { Clock, Timer } from '../../../core/support/clock.ts'
+import type { Clock, Timer } from '../../../core/time/clock.ts'
 import { type Lease, PooledLease } from '../connections/application/lease.ts'
 import type { PostgresNode } from '../connections/postgres-node.ts'
 import { destroy, type QueryInput, sendAndWait } from '../driver/driver.ts'

@@ -3,7 +3,7 @@
 import type pg from 'pg'
 import { Position } from '../../../core/position/position.ts'
 import type { Observation } from '../../../core/position/timeline.ts'
-import { nextTick } from '../../../core/support/timers.ts'
+import { nextTick } from '../../../core/time/timers.ts'
 import { lastingStateOf } from '../connections/application/lasting-state.ts'
 import type { Lease } from '../connections/application/lease.ts'
 import { refusalOfText, settingsToApply } from '../connections/application/transaction-settings.ts'

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { systemClock } from '../../../core/support/clock.ts'
-import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { systemClock } from '../../../core/time/clock.ts'
+import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { patroniAuthority } from './patroni-authority.ts'
 
 const REPLICA = { role: 'replica', hasLock: false, scope: 'shop', prefix: '', isSilent: false, lists: [] as unknown[] }

@@ -14,9 +14,9 @@
  */
 import { setMaxListeners } from 'node:events'
 import type { Authority, ChosenServer } from '../../../core/cluster/authority.ts'
-import type { Clock } from '../../../core/support/clock.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import type { Clock } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import { type MemberStatus, membersOf, rootOf, statusOf } from './patroni-member.ts'
 import { isSameStart, startOf } from './position-query.ts'
 

@@ -1,5 +1,5 @@
 /** The state of a node, in PostgreSQL's terms. */
-import type { NodeStatus as CoreStatus } from '../../../core/database/node-status.ts'
+import type { NodeStatus as CoreStatus } from '../../../database/node-status.ts'
 import { formatLsn } from './lsn.ts'
 
 /** The last known state of one server. */

@@ -15,8 +15,9 @@
  * - a position query that is retried after the usual one has failed or was late (`modes/commits/commits.ts`,
  *   `core/execution/primary-access.ts`).
  */
-import type { Clock } from '../../../core/support/clock.ts'
+
 import { describeError } from '../../../core/support/describe-error.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { PrimaryQuery } from '../../sql/tables/table-token-store.ts'
 import { codeOf, INSUFFICIENT_PRIVILEGE, isLoginRefused, UNDEFINED_TABLE } from '../driver/driver-errors.ts'
 

@@ -1,7 +1,7 @@
 /** What `tidemark status` asks of an engine. */
 import type { AuthorityStatus } from '../../../core/cluster/authority.ts'
-import type { DatabaseConfig } from '../../../core/database/database-config.ts'
-import type { NodeStatus } from '../../../core/database/node-status.ts'
+import type { DatabaseConfig } from '../../../database/database-config.ts'
+import type { NodeStatus } from '../../../database/node-status.ts'
 import type { ShownEntry } from '../../../modes/commit-wait/entry.ts'
 
 export interface Problem {

@@ -2,7 +2,7 @@
 
 import { isTooSkewed } from '../../../core/node/clock-skew.ts'
 import { LAG_DEFAULTS } from '../../../core/node/lag-limits.ts'
-import { duration } from '../../../core/support/duration.ts'
+import { duration } from '../../../core/time/duration.ts'
 import { entryOf, type ShownEntry } from '../../../modes/commit-wait/entry.ts'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.ts'
 import { entryProblems, keptOut } from './entry-findings.ts'

@@ -1,5 +1,5 @@
 /**
- * Lets a pool open a connection while a waking process still polls its servers (`core/database/watch.ts`). Otherwise the first
+ * Lets a pool open a connection while a waking process still polls its servers (`core/topology/watch.ts`). Otherwise the first
  * request would wait for the monitor's login, and then for its own.
  *
  * **The connection is opened early, but judged in order.** The primary is chosen from the answers of all servers together. So

@@ -2,7 +2,7 @@
  * Lets Tidemark's own connections end before the pool's. A serverless host suspends a process as soon as its pool's idle time
  * is over, and a suspended process closes nothing.
  */
-import { DATABASE_DEFAULTS } from '../../../core/database/database-config.ts'
+import { DATABASE_DEFAULTS } from '../../../database/database-config.ts'
 
 /** The monitor rests only after its next poll. That poll and the closing have this long. */
 const CLOSING_MS = 1_000

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { ReadPoolLimit } from './read-pool-limit.ts'
 
 test.each([0, 400])('the read pool leaves a quarter of the connections free if a login takes %i ms', async loginMs => {

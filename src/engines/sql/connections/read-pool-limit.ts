@@ -11,11 +11,12 @@
  * while the primary says that it has connections to spare. Other requests wait for their turn. One single statement may
  * always run, because the transactions may all be waiting for one.
  */
+
+import { inBackground } from '../../../core/context/in-background.ts'
 import { type Caller, FairQueue, type Leave } from '../../../core/fairness/fair-queue.ts'
 import type { Share } from '../../../core/fairness/pool-shares.ts'
 import type { Shares } from '../../../core/fairness/pool-turns.ts'
-import type { Clock } from '../../../core/support/clock.ts'
-import { inBackground } from '../../../core/support/in-background.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { inThisContext } from './callers-context.ts'
 
 /** This share of a limit is left to the write pools, also those of other processes, which grow at the same time. */

@@ -1,7 +1,7 @@
 /** When a replay may take the place of the listeners. `test/orm/hooks/habits.ts` runs both on real servers. */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../../core/support/clock.ts'
+import { systemClock } from '../../../core/time/clock.ts'
 import { asPoolWork, noteRelease, repeatSetUp } from './repeated-set-up.ts'
 
 class Connection {

@@ -18,9 +18,9 @@
  * closed instead, and each new one calls the listener. That loop never reaches this file, so it is not logged here.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { inBackground } from '../../../core/context/in-background.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import { systemClock } from '../../../core/support/clock.ts'
-import { inBackground } from '../../../core/support/in-background.ts'
+import { systemClock } from '../../../core/time/clock.ts'
 import type { SqlClassified } from '../statement/classified.ts'
 import { SetUpRecorder } from './set-up-recorder.ts'
 import { withoutStacking } from './without-stacking.ts'

@@ -12,7 +12,7 @@
  */
 import { EventEmitter } from 'node:events'
 import { isConnectError } from '../../../core/execution/connect-errors.ts'
-import { setImmediate } from '../../../core/support/timers.ts'
+import { setImmediate } from '../../../core/time/timers.ts'
 import { inThisContext } from './callers-context.ts'
 import { doesNothing } from './does-nothing.ts'
 import { noteSetUpStatement } from './one-time-listeners.ts'

@@ -1,7 +1,7 @@
 /** Runs the functions of one database's `withOptions()`, and finds the call that a statement belongs to. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { Executor } from '../../../core/database/executor.ts'
 import { COMMITTED } from '../../../core/routing/write-policy.ts'
+import type { Executor } from '../../../database/executor.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { OptionsCall } from './options-call.ts'
 import type { Defaults, RoutingOptions } from './routing-options.ts'

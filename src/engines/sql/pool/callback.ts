@@ -1,4 +1,4 @@
-import { nextTick } from '../../../core/support/timers.ts'
+import { nextTick } from '../../../core/time/timers.ts'
 
 /** A callback as the driver takes it: it gets an error or a result. */
 export type Callback<R> = (error: Error | null | undefined, result?: R) => void

@@ -30,7 +30,7 @@
 import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Share } from '../../../core/fairness/pool-shares.ts'
 import { COMMITTED } from '../../../core/routing/write-policy.ts'
-import { untilAborted } from '../../../core/support/until-aborted.ts'
+import { untilAborted } from '../../../core/time/until-aborted.ts'
 import type { KeptValue } from '../../../modes/caches/session-cache.ts'
 import { Bookmark } from '../../../modes/order/bookmark.ts'
 import { orderBookmarkOf } from '../../../modes/order/request-order.ts'

@@ -1,7 +1,7 @@
 /** Lets a signal or a timeout end a running statement. */
 
 import type { Lease } from '../../../core/execution/engine.ts'
-import { clearTimeout, setTimeout } from '../../../core/support/timers.ts'
+import { clearTimeout, setTimeout } from '../../../core/time/timers.ts'
 
 /** The node of a statement that may be cancelled. */
 export interface Cancelling<L> {

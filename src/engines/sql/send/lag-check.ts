@@ -11,7 +11,7 @@ import type { ExecutionContext } from '../../../core/execution/execution-context
 import type { Node } from '../../../core/node/node.ts'
 import { NotServedError } from '../../../core/routing/not-served-error.ts'
 import { isReadable } from '../../../core/routing/pick-replica.ts'
-import { untilAborted } from '../../../core/support/until-aborted.ts'
+import { untilAborted } from '../../../core/time/until-aborted.ts'
 import { sideOfNode } from '../options/side-of-node.ts'
 
 type Context<L extends Lease> = Pick<

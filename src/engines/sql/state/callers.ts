@@ -1,9 +1,10 @@
 /**
  * Says whose state a checkout continues and leaves: that of its HTTP request, or else its session, or else all other work.
  */
+
+import { type IncomingRequest, IncomingRequests } from '../../../core/context/incoming-requests.ts'
 import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Share } from '../../../core/fairness/pool-shares.ts'
-import { type IncomingRequest, IncomingRequests } from '../../../core/support/incoming-requests.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { listenerCall } from '../connections/repeated-set-up.ts'
 

@@ -12,8 +12,8 @@
  * earlier, as when others wait for the connection, a record of the loss takes its place, and the caller's next statement is refused.
  */
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Clock, Timer } from '../../../core/support/clock.ts'
 import { RecentMap } from '../../../core/support/recent-map.ts'
+import type { Clock, Timer } from '../../../core/time/clock.ts'
 import { type Caller, Callers } from './callers.ts'
 import { COLLATION, hasHistory, isForScript, isOfTenant, TRANSACTION } from './names.ts'
 

@@ -1,6 +1,6 @@
 /** Combines a statement's classification with the names of the state that it changes. */
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { runsAnywhere, type SqlStatement } from '../statement/classified.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import type { LeftStates } from './left-states.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { systemClock } from '../../../core/support/clock.ts'
+import { systemClock } from '../../../core/time/clock.ts'
 import { stateSyntax } from '../../mysql/send/state-syntax.ts'
 import { STATE_SYNTAX } from '../../postgres/send/state-syntax.ts'
 import { StateReader, type StateSyntax } from './state-reader.ts'

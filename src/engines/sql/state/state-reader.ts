@@ -9,8 +9,9 @@
  * *only* leaving state if it neither runs a query, nor writes, nor reads its variable after it has made that state. The variables of a
  * routine that writes never count, because they usually hold its intermediate results.
  */
-import type { Clock } from '../../../core/support/clock.ts'
+
 import { RecentMap } from '../../../core/support/recent-map.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import { type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES } from './names.ts'
 

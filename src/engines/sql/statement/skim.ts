@@ -6,7 +6,7 @@
  * It would not refuse a second statement, such as COMMIT, or a lock that only the primary's clients should see. So a text
  * with a sign of those is not judged, even if the sign stands in a string.
  */
-import type { Executor } from '../../../core/database/executor.ts'
+import type { Executor } from '../../../database/executor.ts'
 
 /** Only comments that end at the same place for every server, and that hold no SQL. */
 const FIRST_WORD = /^(?:[\s(]|--[ \t][^\r\n]*\r?\n|\/\*(?!M?!)(?:(?!\/\*|\*\/).)*\*\/)*([a-z]+)\b/is

@@ -2,9 +2,9 @@
 import { hostname } from 'node:os'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import { Position } from '../../../core/position/position.ts'
-import type { Clock } from '../../../core/support/clock.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../../modes/sessions/store/store-mark.ts'
 import type { PrimaryQuery } from './table-token-store.ts'
 

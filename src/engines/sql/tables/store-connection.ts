@@ -1,9 +1,9 @@
 /** Finds the connection for a statement on Tidemark's own tables, such as those of a token store. */
 
-import type { Executor } from '../../../core/database/executor.ts'
 import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
 import { NoPrimaryError } from '../../../core/execution/errors.ts'
 import type { NodeLease } from '../../../core/execution/execution-context.ts'
+import type { Executor } from '../../../database/executor.ts'
 
 /** The time limit for such a statement. A lock may hold it up, for example. */
 const LIMIT_MS = 5_000

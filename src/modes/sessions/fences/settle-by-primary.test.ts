@@ -3,7 +3,7 @@ import { answer, clusterAt, SECRET, T1 } from '../../../../test/core/fixtures.ts
 import { Monitor } from '../../../core/cluster/monitor.ts'
 import { WaitingRoom } from '../../../core/cluster/waiting-room.ts'
 import { fenceOf } from '../../../core/routing/fence.ts'
-import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { Session } from '../session/session.ts'
 import { TokenCodec } from '../token/codec.ts'
 import { settleByPrimary } from './settle-by-primary.ts'

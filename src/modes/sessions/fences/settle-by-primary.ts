@@ -16,7 +16,7 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { Monitor } from '../../../core/cluster/monitor.ts'
 import type { Position } from '../../../core/position/position.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { Session } from '../session/session.ts'
 
 export interface SettlingContext {

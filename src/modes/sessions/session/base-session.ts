@@ -1,6 +1,6 @@
 /** The class that an engine's sessions extend, with the types that `tidemark/engine` publishes. */
 
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { Session as PublicSession } from './public-session.ts'
 import { Session as SessionImpl, type Tokens } from './session.ts'
 import type { SessionOptions } from './session-options.ts'

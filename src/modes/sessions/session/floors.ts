@@ -11,7 +11,7 @@
  * leave them out (`execution/floors.ts`).
  */
 import type { Position } from '../../../core/position/position.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { type History, includesHistory, joinHistories } from '../token/history.ts'
 import type { ObjectFloor } from './object-floor.ts'
 import { joinRedirects, type Redirect } from './redirect-floor.ts'

@@ -2,8 +2,8 @@
 
 import type { Guarantee } from '../../../core/position/guarantee.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
-import { OBJECT_NAME } from '../../../core/support/object-name.ts'
 import { checkOptions } from '../../../core/support/options.ts'
+import { OBJECT_NAME } from '../store/object-name.ts'
 import { keyOfObject } from '../store/shared-writes.ts'
 import type { CausalHistory } from './causal-history.ts'
 import { ObjectFloor } from './object-floor.ts'

@@ -1,6 +1,6 @@
 import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { SharedWrites } from '../store/shared-writes.ts'
 import type { StoredPositions } from '../store/stored-positions.ts'
 import type { TokenCodec } from '../token/codec.ts'

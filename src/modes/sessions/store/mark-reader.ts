@@ -1,9 +1,10 @@
 /** Rules 2 to 4 of `store-mark.ts`: finds out whether the token store can be trusted, and from which position on. */
+
+import { inBackground } from '../../../core/context/in-background.ts'
 import { Position } from '../../../core/position/position.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
-import { inBackground } from '../../../core/support/in-background.ts'
-import { isWithin, LONG_AGO, type Moment, momentOf } from '../../../core/support/moment.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import { isWithin, LONG_AGO, type Moment, momentOf } from '../../../core/time/moment.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import { LEASE_MS, type Mark, type MarkContext, RENEW_MS, termOf, UNAVAILABLE } from './store-mark.ts'
 
 /** A single failed query is normal when the primary restarts. */

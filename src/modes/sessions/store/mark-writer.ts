@@ -1,7 +1,7 @@
 /** Rule 1 of `store-mark.ts`: holds a write that the token store lacks until no process trusts the store. */
-import { inBackground } from '../../../core/support/in-background.ts'
-import { isWithin, type Moment, momentOf, sleepUntil } from '../../../core/support/moment.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import { inBackground } from '../../../core/context/in-background.ts'
+import { isWithin, type Moment, momentOf, sleepUntil } from '../../../core/time/moment.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import { COVERS_MS, HOLD_MS, type MarkContext, RENEW_MS, termOf, UNAVAILABLE } from './store-mark.ts'
 
 /** A write is acknowledged without a mark if the primary takes none for this long. */

@@ -12,9 +12,9 @@
  * 4. The report is withdrawn.
  */
 import { Position } from '../../../core/position/position.ts'
-import type { Clock, Timer } from '../../../core/support/clock.ts'
 import { RecentMap } from '../../../core/support/recent-map.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import type { Clock, Timer } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import type { StoreHealth } from './store-health.ts'
 import type { TokenStore } from './token-store.ts'
 

@@ -1,8 +1,8 @@
 /** Logs one line when the token store begins to fail, and one when it works again. */
 import { publish } from '../../../core/events/events.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Clock } from '../../../core/support/clock.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import type { TokenStore } from './token-store.ts'
 
 /** An outage ends with the first success that comes this long after the last failure. */

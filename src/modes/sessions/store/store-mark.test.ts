@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Position } from '../../../core/position/position.ts'
-import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { Session } from '../session/session.ts'
 import { TokenCodec } from '../token/codec.ts'
 import { UNRECORDED } from './mark-writer.ts'

@@ -23,7 +23,7 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Position } from '../../../core/position/position.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 
 /** How long a mark stands, on the primary's clock. */
 export const MARK_MS = 3_000

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Position } from '../../../core/position/position.ts'
-import { VirtualClock } from '../../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { StoredPositions } from './stored-positions.ts'
 import { memoryTokenStore, type TokenStore } from './token-store.ts'
 

@@ -10,8 +10,8 @@
 
 import { DEFAULT_NAME } from '../../../core/events/events.ts'
 import { Position } from '../../../core/position/position.ts'
-import type { Clock, Timer } from '../../../core/support/clock.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import type { Clock, Timer } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import { EarlyReads } from './early-reads.ts'
 import { MarkReader } from './mark-reader.ts'
 import { MarkWriter } from './mark-writer.ts'

@@ -10,16 +10,16 @@
  *   (`modes/sessions/store/store-mark.ts`). Otherwise an unwritable store would give out old positions.
  * - **A store drops positions whose loss was reported.** Otherwise they would return with every request.
  * - **The PostgreSQL store has its own connections** (`store-query.ts`), and batches users
- *   (`core/support/batched.ts`). So a lock on its table takes no connection of the application.
+ *   (`core/time/batched.ts`). So a lock on its table takes no connection of the application.
  *   Its look-up is written so that the server keeps the plan (`position-table.ts`). No answer is cached:
  *   another process may have stored a later position.
  */
 
 import { LRUCache } from 'lru-cache'
 import { Position } from '../../../core/position/position.ts'
-import { systemClock } from '../../../core/support/clock.ts'
 import { CALLBACK, MAX_ENTRIES, number } from '../../../core/support/kinds.ts'
 import { checkOptions } from '../../../core/support/options.ts'
+import { systemClock } from '../../../core/time/clock.ts'
 
 /**
  * Keeps the newest write position of each known user. So a device without a token, or with an old one, still sees what

@@ -1,10 +1,10 @@
 /** Signs and checks consistency tokens. See `layout.ts` for the bytes of a token and `history.ts` for its meaning. */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import { type Clock, systemClock } from '../../../core/support/clock.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { CLOCK, number } from '../../../core/support/kinds.ts'
 import { checkOptions, type Kind, type Kinds } from '../../../core/support/options.ts'
+import { type Clock, systemClock } from '../../../core/time/clock.ts'
 import type { History } from './history.ts'
 import {
   BINDING_BYTES,

@@ -11,7 +11,7 @@
 import type { Guarantee } from '../../../core/position/guarantee.ts'
 import { MAX_OFFSET, Position } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { boundMarks, joinMarks, type Marks, sameMarks } from './scope.ts'
 
 export interface History {

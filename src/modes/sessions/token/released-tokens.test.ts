@@ -1,7 +1,7 @@
 /** Releases run side by side. These texts come from the released codec, and must never change. */
 import { expect, test } from 'vitest'
 import { Position } from '../../../core/position/position.ts'
-import { systemClock } from '../../../core/support/clock.ts'
+import { systemClock } from '../../../core/time/clock.ts'
 import { TokenCodec } from './codec.ts'
 import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from './history.ts'
 import { SIGNATURE_BYTES } from './layout.ts'

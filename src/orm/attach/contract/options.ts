@@ -1,9 +1,9 @@
 /** The public types of the adapters. They name no driver, because an application has the types of only one. */
-import type { NodeStatus } from '../../../core/database/node-status.ts'
-import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } from '../../../engines/sql/config.ts'
+import type { NodeStatus } from '../../../database/node-status.ts'
+import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } from '../../../engines/sql/config/config.ts'
 import type { QueryOptions } from '../../../engines/sql/options/session-options.ts'
 import type { PublicTypes, SqlTidemark } from '../../../engines/sql/public-database.ts'
-import type { SqlSession } from '../../../engines/sql/public-session.ts'
+import type { SqlSession } from '../../../engines/sql/sessions/public-session.ts'
 import type { CanarySession } from '../../../engines/sql/tables/canary.ts'
 import type { TokenStore } from '../../../modes/sessions/store/token-store.ts'
 

@@ -1,9 +1,9 @@
 /** The contract between the adapters, which know an ORM, and `postgres.ts` and `mysql.ts`, which know a driver. */
 
 import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
+import type { Destination, SqlNodeSpec } from '../../../engines/sql/config/node-specs.ts'
 import type { SqlDatabase } from '../../../engines/sql/database.ts'
 import type { DatabaseTypes } from '../../../engines/sql/dialect.ts'
-import type { Destination, SqlNodeSpec } from '../../../engines/sql/node-specs.ts'
 import type { SharedNode } from '../../../engines/sql/two-pools.ts'
 import type { AnyEngine, AttachOptions } from './options.ts'
 

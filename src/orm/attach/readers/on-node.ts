@@ -1,6 +1,6 @@
 import type { Lease } from '../../../core/execution/engine.ts'
-import { systemClock } from '../../../core/support/clock.ts'
-import { settleWithin } from '../../../core/support/settle-within.ts'
+import { systemClock } from '../../../core/time/clock.ts'
+import { settleWithin } from '../../../core/time/settle-within.ts'
 import type { AttachedNode } from '../contract/orm-engine.ts'
 
 /**

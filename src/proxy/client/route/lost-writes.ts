@@ -4,7 +4,7 @@
  * The core finds such a write when it routes a read. A read with an obstacle goes to the primary without the core, as many do
  * right after a failover, while the catalog is being checked. The primary lacks the write too, so those reads are checked here.
  */
-import { untilAborted } from '../../../core/support/until-aborted.ts'
+import { untilAborted } from '../../../core/time/until-aborted.ts'
 import * as wire from '../../wire/index.ts'
 import type { Client } from '../state/client.ts'
 import type { Request } from '../state/request-reader.ts'

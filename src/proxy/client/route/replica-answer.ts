@@ -9,7 +9,7 @@
  * request, and a new one would have another snapshot. So the replica is asked for one more row, and serves only if it has none.
  */
 import { Reroute } from '../../../core/routing/reroute.ts'
-import { queueMicrotask } from '../../../core/support/timers.ts'
+import { queueMicrotask } from '../../../core/time/timers.ts'
 import { isRetryable } from '../../../engines/postgres/driver/driver-errors.ts'
 import type { Receiver, ServerConnection } from '../../backend/server-connection.ts'
 import { type InternalQuery, ownQuery, WireStep } from '../../backend/step.ts'

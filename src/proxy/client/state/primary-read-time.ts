@@ -4,7 +4,7 @@
  */
 import type { Listed } from '../../../core/events/primary-statements.ts'
 import { noteListedTime } from '../../../core/events/read-time.ts'
-import type { Clock } from '../../../core/support/clock.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 
 /** A client that pipelines may keep its connection busy for good. */
 const MAX_READS = 100

@@ -2,7 +2,7 @@
 
 import type { Use } from '../../../core/execution/in-flight.ts'
 import type { Node } from '../../../core/node/node.ts'
-import { untilAborted } from '../../../core/support/until-aborted.ts'
+import { untilAborted } from '../../../core/time/until-aborted.ts'
 import type { Source } from '../../../modes/order/bookmark.ts'
 import type { Context } from '../../backend/context.ts'
 import { incarnationOf, type SocketLease } from '../../backend/engine.ts'

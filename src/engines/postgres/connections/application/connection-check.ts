@@ -4,7 +4,7 @@
  */
 import type { ConnectDeadlines } from '../../../../core/cluster/connect-deadlines.ts'
 import { lineageOf, type Observation } from '../../../../core/position/timeline.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../../driver/driver.ts'
 import type { InternalQuery } from '../../server/internal-queries.ts'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../../server/position-query.ts'

@@ -9,7 +9,7 @@
  * The pool counts these connections as in use. So no request may wait in the pool while this list has a connection.
  */
 import type pg from 'pg'
-import type { Clock, Timer } from '../../../../core/support/clock.ts'
+import type { Clock, Timer } from '../../../../core/time/clock.ts'
 import { type Connection, isQueryable } from '../../driver/driver.ts'
 import type { PooledLease } from './lease.ts'
 import type { ReuseRules } from './reuse-rules.ts'

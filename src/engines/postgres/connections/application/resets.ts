@@ -4,8 +4,8 @@
  * To the application such a connection is idle: it has released it. A plain pool would give it to the next caller. So
  * that caller waits a moment for the reset, and opens no second connection. A reset is also quicker than connecting.
  */
-import type { Clock } from '../../../../core/support/clock.ts'
-import { settleWithin } from '../../../../core/support/settle-within.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
+import { settleWithin } from '../../../../core/time/settle-within.ts'
 import { type Connection, destroy, sendAndWait } from '../../driver/driver.ts'
 import type { PoolMode } from '../identify/pool-mode.ts'
 import { holdLocksOnce, keepLastingState, queryLastingState, withNotificationsHeld } from './lasting-state.ts'

@@ -2,7 +2,7 @@
 
 import type pg from 'pg'
 import type { Node } from '../../../../core/node/node.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import type { Tag } from './lease.ts'
 
 export class ReuseRules {

@@ -5,7 +5,7 @@ import type { ConnectLimit } from '../../../../core/cluster/connect-deadlines.ts
 import type { SeparatePool, Share } from '../../../../core/fairness/pool-shares.ts'
 import { PoolTurns } from '../../../../core/fairness/pool-turns.ts'
 import type { Node } from '../../../../core/node/node.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { ReadPoolLimit, type ReadPoolLimitContext } from '../../../sql/connections/read-pool-limit.ts'
 import { markAsOf } from '../../../sql/connections/separate-pools.ts'
 import type { PostgresNodeSpec } from '../../config.ts'

@@ -11,7 +11,7 @@
  * Until then, several quiet poolers behind one address look like session mode. `pooled-reset.ts` allows for that.
  */
 import type pg from 'pg'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { byDeadline, LateError } from '../../driver/dialer.ts'
 import { lastRows } from './kept-plan.ts'
 

@@ -27,8 +27,8 @@
  * PgBouncer before 1.21 gives the remaining answers to another client.
  */
 
-import type { Clock } from '../../../../core/support/clock.ts'
 import { RecentMap } from '../../../../core/support/recent-map.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { type Answerer, isSameIncarnation } from '../../server/answerer.ts'
 import type { PositionRow, ServerIdentity } from '../../server/position-query.ts'
 import type { PoolMode } from './pool-mode.ts'

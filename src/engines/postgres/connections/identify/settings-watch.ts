@@ -18,10 +18,10 @@
  *   too. Otherwise a client could read as one tenant on a new connection, and write as another on an old one.
  */
 import type { Cluster } from '../../../../core/cluster/cluster.ts'
+import { inBackground } from '../../../../core/context/in-background.ts'
 import type { Node } from '../../../../core/node/node.ts'
 import type { ConnectionKind } from '../../../../core/node/node-view.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
-import { inBackground } from '../../../../core/support/in-background.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { byDeadline } from '../../driver/dialer.ts'
 import { ConnectionView } from '../../server/connection-view.ts'
 import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../../server/settings-sample.ts'

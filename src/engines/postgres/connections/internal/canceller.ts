@@ -2,8 +2,8 @@
 
 import type pg from 'pg'
 import type { Node } from '../../../../core/node/node.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
-import { settleWithin } from '../../../../core/support/settle-within.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
+import { settleWithin } from '../../../../core/time/settle-within.ts'
 import { separatePoolOf } from '../../../sql/connections/separate-pools.ts'
 import type { PostgresNodeSpec } from '../../config.ts'
 import { abandon, type Driver, destroy, processIdOf } from '../../driver/driver.ts'

@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../../../core/cluster/cluster.ts'
 import type { Node } from '../../../../core/node/node.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import type { Driver } from '../../driver/driver.ts'
 import { type OwnQueryOptions, onOwnConnection } from '../../driver/own-connection.ts'
 import { includes, parseStored } from '../../server/decisions.ts'

@@ -25,10 +25,10 @@
  */
 import type { Node } from '../../../../core/node/node.ts'
 import type { Observation } from '../../../../core/position/timeline.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
 import { describeError } from '../../../../core/support/describe-error.ts'
-import { keepAliveFor } from '../../../../core/support/keep-alive.ts'
-import { settleWithin } from '../../../../core/support/settle-within.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
+import { keepAliveFor } from '../../../../core/time/keep-alive.ts'
+import { settleWithin } from '../../../../core/time/settle-within.ts'
 import { type Connection, processIdOf, sendAndWait } from '../../driver/driver.ts'
 import { breaksConnection } from '../../driver/driver-errors.ts'
 import type { OwnConnection } from '../../driver/own-connection.ts'

@@ -2,8 +2,8 @@
 
 import type pg from 'pg'
 import type { Node } from '../../../../core/node/node.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
-import { keepAliveFor } from '../../../../core/support/keep-alive.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
+import { keepAliveFor } from '../../../../core/time/keep-alive.ts'
 import type { PostgresNodeSpec } from '../../config.ts'
 import type { Driver } from '../../driver/driver.ts'
 import { type OwnQueryOptions, onOwnConnection } from '../../driver/own-connection.ts'

@@ -3,7 +3,7 @@
  * connection of its own: the server may be full, or refuse the monitor's user, while the pool works.
  */
 import type { Observation } from '../../../../core/position/timeline.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { byDeadline } from '../../driver/dialer.ts'
 import { destroy, sendAndWait } from '../../driver/driver.ts'
 import { learnRenumberedIds } from '../../server/decisions.ts'

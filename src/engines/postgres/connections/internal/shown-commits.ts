@@ -5,7 +5,7 @@
  * primary's snapshot, and looks up whether it has committed here. None at or above the standby's `xmax` has. This needs no privileges.
  */
 import type { LatestAnswer, ShownCommits } from '../../../../core/execution/engine.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { observationOf, type PositionRow } from '../../server/position-query.ts'
 import type { OwnLease } from '../application/lease.ts'
 import { runInternalQuery } from './latest-query.ts'

@@ -17,7 +17,7 @@
 import type { LogAnswer, LogRequest } from '../../../../core/execution/engine.ts'
 import { type LogRecord, LogUnavailable } from '../../../../core/execution/log-part.ts'
 import type { Observation } from '../../../../core/position/timeline.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import { endOfLastRecord, formatLsn, parseLsn } from '../../server/lsn.ts'
 import { observationOf, type PositionRow } from '../../server/position-query.ts'
 import { FILES_QUERY, type FileRow, isNameless, TableFiles } from '../../server/table-files.ts'

@@ -1,6 +1,6 @@
 import pg from 'pg'
 import { expect, test } from 'vitest'
-import { systemClock } from '../../../../core/support/clock.ts'
+import { systemClock } from '../../../../core/time/clock.ts'
 import { parseLsn } from '../../server/lsn.ts'
 import { parseTimelineHistory, readTimelineHistory } from './timeline-history.ts'
 

@@ -9,7 +9,7 @@
  * A wrong "included" would make a reader miss a write. So any odd answer counts as no answer.
  */
 import type pg from 'pg'
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import type { Driver } from '../../driver/driver.ts'
 import { onOwnConnection } from '../../driver/own-connection.ts'
 import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from '../../server/grants.ts'

@@ -5,7 +5,7 @@
  */
 import { describeError } from '../../../../core/support/describe-error.ts'
 import { ConfigurationError } from '../../../../core/support/errors.ts'
-import { setTimeout } from '../../../../core/support/timers.ts'
+import { setTimeout } from '../../../../core/time/timers.ts'
 import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.ts'
 
 /** A node of the parse tree, or the fields of one. Keys that begin with a capital letter are node types. */

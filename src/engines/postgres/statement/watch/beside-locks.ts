@@ -5,7 +5,7 @@
  * and each try at one of them costs a `lock_timeout`. After the first, one query tells which names to leave out. Halving
  * the list finds the few that it misses, such as a function that reads a blocked view.
  */
-import type { Clock } from '../../../../core/support/clock.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
 import type { RunCatalogQuery } from '../catalog/catalog-query.ts'
 import { codeOf } from '../catalog/error-code.ts'
 import { CATALOG_SETTINGS, NameList } from '../catalog/name-list.ts'

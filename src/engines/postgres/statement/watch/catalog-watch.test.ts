@@ -5,7 +5,7 @@
 import { beforeAll, expect, test } from 'vitest'
 import { answer, newCluster } from '../../../../../test/core/fixtures.ts'
 import { recordedLog } from '../../../../../test/core/recorded-log.ts'
-import { VirtualClock } from '../../../../core/support/virtual-clock.ts'
+import { VirtualClock } from '../../../../core/time/virtual-clock.ts'
 import type { PostgresNode } from '../../connections/postgres-node.ts'
 import { CatalogClassifier } from '../catalog-classifier.ts'
 import { loadParser, NameList, type RunCatalogQuery } from '../index.ts'

@@ -8,10 +8,10 @@
  * cannot make old knowledge count for longer. DDL causes no check by itself: an installer sends hundreds in a row.
  */
 import type { Cluster } from '../../../../core/cluster/cluster.ts'
+import { inBackground } from '../../../../core/context/in-background.ts'
 import type { OperatorLog } from '../../../../core/events/operator-log.ts'
-import type { Clock, Timer } from '../../../../core/support/clock.ts'
-import { inBackground } from '../../../../core/support/in-background.ts'
-import { stopwatch } from '../../../../core/support/stopwatch.ts'
+import type { Clock, Timer } from '../../../../core/time/clock.ts'
+import { stopwatch } from '../../../../core/time/stopwatch.ts'
 import type { Catalog } from '../catalog/catalog.ts'
 import type { RunCatalogQuery } from '../catalog/catalog-query.ts'
 import { codeOf } from '../catalog/error-code.ts'

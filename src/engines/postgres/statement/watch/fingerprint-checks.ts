@@ -8,9 +8,9 @@
  * failure, a slow catalog would keep a backend busy for ever.
  */
 import type { Node } from '../../../../core/node/node.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
 import { describeError } from '../../../../core/support/describe-error.ts'
-import { stopwatch } from '../../../../core/support/stopwatch.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
+import { stopwatch } from '../../../../core/time/stopwatch.ts'
 import { codeOf } from '../catalog/error-code.ts'
 import { CHECK_SETTINGS, type FingerprintRow, LONG_CHECK_MS, LONG_CHECK_SETTINGS, QUICK_CHECK_MS } from './fingerprint-query.ts'
 import { type CatalogSource, type Confirm, type Knowledge, queryPastPooler } from './knowledge.ts'

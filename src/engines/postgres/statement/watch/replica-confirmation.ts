@@ -14,8 +14,8 @@
  * same check. Waiting cannot hide a migration, because certainty is counted from the start of a check.
  */
 import type { Observation } from '../../../../core/position/timeline.ts'
-import type { Clock } from '../../../../core/support/clock.ts'
-import { settleWithin } from '../../../../core/support/settle-within.ts'
+import type { Clock } from '../../../../core/time/clock.ts'
+import { settleWithin } from '../../../../core/time/settle-within.ts'
 import { codeOf } from '../catalog/error-code.ts'
 import { CONFIRMATION_SETTINGS, type FingerprintRow } from './fingerprint-query.ts'
 import type { CatalogSource, Fingerprint, MonitorSession } from './knowledge.ts'

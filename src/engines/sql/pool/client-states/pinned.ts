@@ -1,4 +1,4 @@
-import { untilAborted } from '../../../../core/support/until-aborted.ts'
+import { untilAborted } from '../../../../core/time/until-aborted.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'

@@ -1,0 +1,183 @@
+/**
+ * The door through which an engine runs a read, a write or a transaction. It holds a request at the gate, and then hands it to
+ * `Reads`, `Writes` or `TransactionStarter`. It builds the parts that those share, and keeps no state of its own.
+ */
+
+import type { Cluster } from '../core/cluster/cluster.ts'
+import type { OperatorLog } from '../core/events/operator-log.ts'
+import type { EngineNode, Lease } from '../core/execution/engine.ts'
+import { type ExecutionContext, needsOf, type ReadScope, type Scope } from '../core/execution/execution-context.ts'
+import { FailedSetups } from '../core/execution/failed-setups.ts'
+import type { FailoverWait } from '../core/execution/failover-wait.ts'
+import { InFlight } from '../core/execution/in-flight.ts'
+import { LogFlusher } from '../core/execution/log-flusher.ts'
+import { PrimaryAccess } from '../core/execution/primary-access.ts'
+import { ReplicaErrors } from '../core/execution/replica-errors.ts'
+import { RequestGate } from '../core/execution/request-gate.ts'
+import { Admission } from '../core/fairness/admission.ts'
+import { LatestFences } from '../core/latest/latest-fences.ts'
+import { PositionChecks } from '../core/latest/position-checks.ts'
+import type { Node } from '../core/node/node.ts'
+import type { ReadOptions, RouteOptions } from '../core/read/read-options.ts'
+import type { Reading } from '../core/read/reading.ts'
+import { Reads, type SendRead } from '../core/read/reads.ts'
+import type { Clock } from '../core/time/clock.ts'
+import type { Transaction } from '../core/transaction/transaction.ts'
+import { type BeginOptions, TransactionStarter } from '../core/transaction/transaction-starter.ts'
+import type { TransactionLink } from '../core/transaction/transaction-steps.ts'
+import type { Consequences } from '../core/write/consequences.ts'
+import type { WriteOptions } from '../core/write/write-options.ts'
+import { asWrite, type SendWrite, Writes } from '../core/write/writes.ts'
+import { CommitWait } from '../modes/commit-wait/commit-wait.ts'
+import { FrequentCommits } from '../modes/commit-wait/frequent-commits.ts'
+import { Commits } from '../modes/commits/commits.ts'
+import type { Callers } from '../modes/order/callers.ts'
+import { Fences } from '../modes/sessions/fences/fences.ts'
+import type { Session } from '../modes/sessions/session/session.ts'
+import type { Executor as PublicExecutor } from './public-executor.ts'
+
+export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineNode<L>> implements PublicExecutor<L, N> {
+  /** The database's settings and components. Only `Database` changes them. */
+  readonly context: ExecutionContext<L, N>
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly log: OperatorLog
+  /**
+   * Knows all connections in use, and cuts those to the old primary when another server becomes the primary. A caller
+   * that keeps a connection for several statements must register it here, as {@link begin} does.
+   */
+  readonly inFlight: InFlight<L>
+  /** Delays the acknowledgement of commits. `undefined`: commit wait is not configured. */
+  readonly commitWait: CommitWait | undefined
+  readonly frequentCommits: FrequentCommits
+  /** Keeps each caller's reads from going backwards. */
+  readonly callers: Callers
+  readonly replicaErrors: ReplicaErrors
+  readonly failedSetups: FailedSetups
+  /** Holds requests while there is no primary. */
+  readonly failover: FailoverWait
+  readonly admission: Admission
+  readonly positions: PositionChecks<L, N>
+  /** The session of the present async context. The database object of a SQL engine sets this function. */
+  currentSession: () => Session | undefined = () => undefined
+  readonly #gate: RequestGate<L, N>
+  readonly #latest: LatestFences<L, N>
+  readonly #reads: Reads<L, N>
+  readonly #writes: Writes<L, N>
+  readonly #transactions: TransactionStarter<L, N>
+
+  constructor(context: ExecutionContext<L, N>) {
+    const { cluster, inSync } = context
+    this.context = context
+    this.cluster = cluster
+    this.clock = context.clock
+    this.log = context.log
+
+    this.inFlight = new InFlight(cluster, (node, lease, reason) => context.nodes.get(node)?.cut(lease, reason))
+    this.failedSetups = new FailedSetups(context)
+    this.admission = new Admission(context)
+    const primary = new PrimaryAccess(context, this.inFlight)
+    this.failover = primary.failover
+    this.replicaErrors = new ReplicaErrors(context, this.failover)
+
+    const fences = new Fences(context, primary)
+    const gate = new RequestGate(context, this.admission, fences)
+    const latest = new LatestFences(context, fences)
+    this.#gate = gate
+    this.#latest = latest
+    this.callers = latest.callers
+    this.positions = new PositionChecks({ gate, fences, latest, primary })
+    this.frequentCommits = new FrequentCommits(context)
+    this.commitWait = inSync && new CommitWait(inSync, context, this.frequentCommits, () => this.positions.latest())
+
+    const { inFlight, replicaErrors, failedSetups, failover, commitWait, callers, positions } = this
+    const commits = new Commits(context)
+    this.#reads = new Reads({ context, gate, fences, inFlight, failover, latest, replicaErrors, failedSetups })
+    context.router.waitingRoom.onWanted = new LogFlusher(context).want
+    this.#writes = new Writes(context, fences, primary, inFlight, commits, commitWait, callers)
+    this.#transactions = new TransactionStarter({
+      context,
+      gate,
+      fences,
+      inFlight,
+      failover,
+      primary,
+      reads: this.#reads,
+      commits,
+      commitWait,
+      callers,
+      positions,
+    })
+  }
+
+  /** Why reads cannot go by table, with the remedy. `undefined`: they can, or lag has not called for it. */
+  get logObstacle(): string | undefined {
+    return this.#latest.byTable.obstacle
+  }
+
+  /** Whether a statement is running, or waits for a primary or for the primary's position. */
+  get isBusy(): boolean {
+    return this.inFlight.size > 0 || this.failover.size > 0 || this.#latest.isQuerying || this.backlogCount > 0
+  }
+
+  /** How many reads of a burst have not begun yet. */
+  get backlogCount(): number {
+    return this.#reads.backlog.waitingCount
+  }
+
+  /** The engine's handle for a node of the cluster. */
+  targetOf(node: Node): N {
+    return this.context.nodes.get(node)!
+  }
+
+  read<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
+    const session = typeof scope === 'object' ? scope : undefined
+    if (session !== undefined && !this.admission.admitsAtOnce(session))
+      return this.admission.admit(session, options.signal, () => this.read(scope, options, send))
+
+    // A read that opts out does not wait for the session's writes from other regions.
+    const awaited = options.guarantee === 'eventual' ? undefined : session
+    if (!hasWaited && !this.#gate.isReady(awaited, true)) {
+      return this.#gate.whenReady(awaited, options.signal, () => this.read(scope, options, send, true))
+    }
+
+    const needs = needsOf(scope, options)
+    const isUncounted = session?.served.isUncounted === true || options.isUncounted === true
+    if (needs.primary !== 'only') return this.#reads.run({ session, needs, options, send, isUncounted })
+
+    const { signal, bookmark, isStream } = options
+    return this.write(scope, { read: { needs }, signal, handler: options, bookmark, isStream }, asWrite(send))
+  }
+
+  /** As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
+  startRead(scope: ReadScope, options: RouteOptions): Reading<L, N> | Promise<Reading<L, N>> {
+    const session = typeof scope === 'object' ? scope : undefined
+    const read = { session, options, needs: needsOf(scope, options) }
+    const isAdmitted = session === undefined || this.admission.admitsAtOnce(session)
+    if (isAdmitted && this.#gate.isReady(session, true)) return this.#reads.start(read)
+    return this.#gate.whenReady(session, options.signal, async () => this.#reads.start(read))
+  }
+
+  write<R>(given: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
+    const scope = this.authorOf(given, options.consequences)
+    const session = typeof scope === 'object' ? scope : undefined
+    if (session !== undefined && !this.admission.admitsAtOnce(session))
+      return this.admission.admit(session, options.signal, () => this.write(scope, options, send))
+    if (this.#gate.isReady(session)) return this.#writes.write(scope, options, send)
+    return this.#gate.whenReady(
+      session,
+      options.signal,
+      () => this.#writes.write(scope, options, send),
+      options.read === undefined,
+    )
+  }
+
+  /** The scope of a statement on the primary. Only reads can opt out, so the current session gets an `eventual` write. */
+  authorOf(scope: Scope, consequences: Consequences | undefined): Scope {
+    return scope === 'eventual' && consequences?.recordsPosition ? (this.currentSession() ?? scope) : scope
+  }
+
+  begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
+    return this.#transactions.begin(scope, options, link)
+  }
+}
