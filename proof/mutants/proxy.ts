@@ -230,7 +230,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/state/session-state.ts', [
     [
       'code-changes-no-setting',
-      'if (onlyReads || statement.onlySetsLocally',
+      'if (onlyReads(classified) || statement.onlySetsLocally',
       'if (true',
       routing("a client's state a tenant that a trigger sets is not lost"),
     ],

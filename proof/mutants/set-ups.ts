@@ -21,12 +21,7 @@ export const SET_UP_MUTANTS: readonly SourceMutant[] = [
     ['one-time-listener-is-forgotten', 'pool.rawListeners(event).includes(listener)', 'true', ONCE],
   ]),
   ...mutantsOf('src/engines/sql/connections/repeated-set-up.ts', [
-    [
-      'replay-repeats-write',
-      'writesNothing(statements, text)))',
-      'true))',
-      unit('a write is not replayed, and the loop is logged'),
-    ],
+    ['replay-repeats-write', 'isHarmless(statements, text)))', 'true))', unit('a write is not replayed, and the loop is logged')],
     [
       'replay-never-expires',
       'systemClock.now() - last.at < MAX_RECORDING_AGE_MS',

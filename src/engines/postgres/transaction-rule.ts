@@ -14,10 +14,12 @@
  *
  * A move drops the transaction's table locks.
  */
+import { onlyReads } from '../sql/statement/data-access.ts'
 import type { Classified } from './statement/classified.ts'
 
 /** Whether a statement may leave more in its transaction than table locks and the local settings in `Statement.sets`. */
-export function pinsTransaction({ statement, onlyReads, leaves }: Classified): boolean {
+export function pinsTransaction(classified: Classified): boolean {
+  const { statement, leaves } = classified
   if (statement.onlySetsLocally) return false
-  return onlyReads !== true || leaves !== 'nothing' || statement.sets.some(({ isLocal }) => !isLocal)
+  return !onlyReads(classified) || leaves !== 'nothing' || statement.sets.some(({ isLocal }) => !isLocal)
 }

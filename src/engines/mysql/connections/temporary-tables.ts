@@ -6,7 +6,9 @@
  * done nothing yet, it begins again as a writable one, which its client cannot notice. The server then no longer refuses writes,
  * so until its end only those to the connection's temporary tables are sent. `writing-views.ts` stops the writes that a view hides.
  */
+
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import { mayWriteOrLock, touchesNoData } from '../../sql/statement/data-access.ts'
 import { isReadOnlyError } from '../driver/driver-errors.ts'
 import type { QueryOutcome } from '../driver/request.ts'
 import { IN_TRANSACTION, statusOf } from '../driver/server-status.ts'
@@ -53,8 +55,7 @@ export class TemporaryTables {
     const redefined = statement.changesCatalog && !statement.isMulti ? redefinedTable(text) : undefined
     if (redefined !== undefined) return this.#redefine(redefined, send)
 
-    const mayWrite = statement.mayWrite || statement.writesByText
-    if (mayWrite && this.#transaction === 'writable') return this.#write(statement, text, send)
+    if (mayWriteOrLock(statement) && this.#transaction === 'writable') return this.#write(statement, text, send)
 
     if (statement.changesDatabase || statement.callsCode || statement.isMulti) this.forget()
     if (statement.kind === 'begin') this.#noteBegin(statement, send)
@@ -150,8 +151,9 @@ export class TemporaryTables {
   }
 }
 
-function isPlainSet({ kind, words, onlyChangesSession }: Statement): boolean {
-  const isSet = kind === 'session' && words?.[0] === 'set' && onlyChangesSession === true
+function isPlainSet(statement: Statement): boolean {
+  const { kind, words } = statement
+  const isSet = kind === 'session' && words?.[0] === 'set' && touchesNoData(statement)
   return isSet && !words.some(word => word.endsWith('isolation'))
 }
 

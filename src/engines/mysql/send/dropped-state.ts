@@ -1,7 +1,9 @@
 /** Logs the state that Tidemark has removed from a connection, and refuses a statement that is known to rely on it. */
+
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Scope } from '../../../core/execution/execution-context.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import { textMayWrite } from '../../sql/statement/data-access.ts'
 import type { Lease } from '../connections/lease.ts'
 import { IN_TRANSACTION, statusOf } from '../driver/server-status.ts'
 import { USER_VARIABLE } from '../statement/expected-state.ts'
@@ -99,7 +101,7 @@ export class DroppedState {
   /** A connection is released right after its only statement. */
   atRelease({ connection }: Lease, statement: Statement, sql: string): void {
     if (statement.transactionAfter === 'open' || (statement.leavesState && !statement.isMulti)) this.#ofStatement(sql)
-    else if (statement.mayWrite && statusOf(connection) & IN_TRANSACTION) this.ofTransaction()
+    else if (textMayWrite(statement) && statusOf(connection) & IN_TRANSACTION) this.ofTransaction()
   }
 
   /** The statement has left state, and no statement has followed on its connection. */

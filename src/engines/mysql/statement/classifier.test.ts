@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { textMayWrite } from '../../sql/statement/data-access.ts'
 import { Classifier } from './classifier.ts'
 
 const classify = (text: string) => new Classifier().classify(text)
@@ -24,7 +25,7 @@ test.each([
   'describe t',
   'explain select * from t',
 ])('a replica may run %s', text => {
-  expect(classify(text)).toMatchObject({ standby: true, state: 'none', onlyReads: true, forced: false })
+  expect(classify(text)).toMatchObject({ standby: true, state: 'none', isProvenRead: true, forced: false })
 })
 
 test.each([
@@ -82,7 +83,8 @@ test.each([
   ['select 1 /*!50000 into @a */', 'unknown', 'leaves', true],
   ['-- nothing', 'unknown', 'leaves', true],
 ])('the primary runs %s', (text, kind, state, mayWrite) => {
-  expect(classify(text)).toMatchObject({ standby: false, state, statement: { kind, mayWrite } })
+  expect(classify(text)).toMatchObject({ standby: false, state, statement: { kind } })
+  expect(textMayWrite(classify(text).statement)).toBe(mayWrite)
 })
 
 describe('a string whose end depends on the sql_mode', () => {
@@ -132,7 +134,7 @@ test('only a comment at the very beginning sends a statement to a replica', () =
 test('a text that a replica has refused counts as a write, until the schema changes', () => {
   const classifier = new Classifier()
   classifier.rememberPrimary('select * from v')
-  expect(classifier.classify('select * from v')).toMatchObject({ standby: false, onlyReads: false })
+  expect(classifier.classify('select * from v')).toMatchObject({ standby: false, isProvenRead: false })
   classifier.invalidate()
   expect(classifier.classify('select * from v').standby).toBe(true)
 })
@@ -154,12 +156,12 @@ test('the cache is bounded', () => {
 
 test('what is no text, or a huge one, goes to the primary', () => {
   expect(new Classifier().classify(undefined).statement.kind).toBe('unknown')
-  expect(facts(`select '${'x'.repeat(300_000)}'`)).toMatchObject({ kind: 'read', replica: false, mayWrite: true })
+  expect(facts(`select '${'x'.repeat(300_000)}'`)).toMatchObject({ kind: 'read', replica: false, dataAccess: 'may-write' })
 })
 
 test.each(['select 1 /*!50000 for update */', 'select 1 /*M! , f() */', "select 'open"])('%s counts like a long read', text => {
-  const statement = { kind: 'read', isSkimmed: true, mayWrite: true }
-  expect(classify(text)).toMatchObject({ statement, standby: false, onlyReads: false, state: 'leaves' })
+  const statement = { kind: 'read', isSkimmed: true, dataAccess: 'may-write' }
+  expect(classify(text)).toMatchObject({ statement, standby: false, isProvenRead: false, state: 'leaves' })
 })
 
 test('texts that differ only in values and comments share one verdict, and a refusal', () => {
@@ -204,10 +206,10 @@ test.each([
   ['show replica status; set @a = 1', 'moves'],
   ['show status', 'moves'],
 ])('given %s, the replica pool %s', (text, expected) => {
-  const { writesByText, suitsReadPool, showsReplication } = facts(text)
+  const { needsWritableServer, suitsReadPool, showsReplication } = facts(text)
   const onReplica = showsReplication ? 'checks the lag' : 'reads'
 
-  expect(writesByText ? 'refuses' : suitsReadPool ? onReplica : 'moves').toBe(expected)
+  expect(needsWritableServer ? 'refuses' : suitsReadPool ? onReplica : 'moves').toBe(expected)
 })
 
 test.each([

@@ -1,5 +1,7 @@
 /** Decides where statements run, and keeps its decisions. */
+
 import { LRUCache } from 'lru-cache'
+import { textMayWrite } from '../../sql/statement/data-access.ts'
 import { skim } from '../../sql/statement/skim.ts'
 import { analyse, unknownStatement } from './analyse.ts'
 import { ONLY_ON, READS_CLOCK } from './builtins.ts'
@@ -13,7 +15,7 @@ export interface Classified {
   readonly standby: boolean
   readonly state: StateUse
   /** Whether its text shows no way to write. */
-  readonly onlyReads: boolean
+  readonly isProvenRead: boolean
   /** Whether it counts as a read only because the application says so. On the primary, it could write. */
   readonly forced: boolean
   /** See `SqlClassified`. */
@@ -75,8 +77,8 @@ export class Classifier {
   /** A replica has refused the text, and the primary has run it. From now on it counts as a write, with any values. */
   rememberPrimary(text: string): void {
     const { statement } = this.classify(text)
-    const refused = { replica: false, reason: 'a replica refused it before', mayWrite: true, state: 'leaves' } as const
-    const result = keep(this.#known, text, classified({ ...statement, ...refused, hint: undefined }))
+    const refused = { replica: false, reason: 'a replica refused it before', dataAccess: 'may-write', state: 'leaves' } as const
+    const result = keep(this.#known, text, classified({ ...statement, ...refused, suitsReadPool: false, hint: undefined }))
     if (!statement.isSkimmed && text.length <= MAX_CHARACTERS) keep(this.#shapes, shapeOf(text), result)
   }
 
@@ -115,10 +117,10 @@ function skimmed(text: string, statement: Statement): Statement {
 }
 
 function classified(statement: Statement): Classified {
-  const { kind, replica, hint, state, mayWrite } = statement
+  const { kind, replica, hint, state } = statement
   const standby = hint === undefined ? replica : hint === 'replica' && (kind === 'read' || kind === 'unknown')
   const showsReplicatedRows = replica || statement.callsCode || statement.searchesText === true
   const usesClock = statement.callsCode || (statement.words?.some(word => READS_CLOCK.has(word)) ?? true)
-  const onlyReads = kind === 'read' && !mayWrite
-  return { statement, standby, state, showsReplicatedRows, usesClock, onlyReads, forced: standby && !replica }
+  const isProvenRead = kind === 'read' && !textMayWrite(statement)
+  return { statement, standby, state, showsReplicatedRows, usesClock, isProvenRead, forced: standby && !replica }
 }

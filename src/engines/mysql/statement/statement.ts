@@ -1,3 +1,5 @@
+import type { TextAccess } from '../../sql/statement/data-access.ts'
+
 /**
  * Which state of its connection a statement uses: variables, locks, temporary tables, `LAST_INSERT_ID()`, the id of
  * the connection.
@@ -11,7 +13,7 @@
 export type StateUse = 'none' | 'reads' | 'leaves'
 
 /** The facts about an SQL text. Immutable. */
-export interface Statement {
+export interface Statement extends TextAccess {
   /**
    * - `read`: SELECT, VALUES, TABLE, SHOW or EXPLAIN. It may still lock rows or call a stored function.
    * - `write`: it changes rows or the schema, or mixes statements of several kinds.
@@ -24,16 +26,8 @@ export interface Statement {
   readonly replica: boolean
   /** Why no replica may run the text. Empty if one may. */
   readonly reason: string
-  /** Whether the text may change data, also by a stored function. */
-  readonly mayWrite: boolean
   /** Whether the text's only purpose is state that a reset removes. Default false. */
   readonly onlyLeavesState?: boolean | undefined
-  /** Whether the text touches no row and takes no lock: SET, USE, `RELEASE_LOCK()` and the like. Default false. */
-  readonly onlyChangesSession?: boolean
-  /** Whether the text changes no data, although it may take a lock or leave state. Default false. */
-  readonly writesNothing?: boolean
-  /** Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
-  readonly writesByText?: boolean | undefined
   /** Whether `db.replica.pool` sends it to a replica even without {@link replica}, as with FOR SHARE. Default false. */
   readonly suitsReadPool?: boolean | undefined
   /** Whether the text asks a server how far its replication is, as SHOW REPLICA STATUS does. Default false. */

@@ -4,8 +4,10 @@
  * A setting that is made of constants and parameters is made again by the same text. Any other expression may give
  * another value the second time. So the replica is asked for the value at once: later it may have died.
  */
+
 import type pg from 'pg'
 import type { ClientStatement, Effect } from '../../sql/pool/held-connection.ts'
+import { onlyReads } from '../../sql/statement/data-access.ts'
 import { OWN_TYPES, statementText } from '../driver/driver.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
 import { pinsTransaction } from '../transaction-rule.ts'
@@ -23,7 +25,7 @@ export function effectOf(sent: Statement): Effect {
 
   // The rule judges a name by every schema. On this search path, a namesake that writes may be out of reach.
   const isPlainOnPath =
-    !classified.onlyReads && classified.standby && classified.path !== undefined && classified.state === 'none'
+    !onlyReads(classified) && classified.standby && classified.path !== undefined && classified.state === 'none'
   if (!isPlainOnPath && pinsTransaction(classified)) return classified.forced || hint === 'replica' ? 'pins' : 'needs-primary'
   if (sets.length === 0) return 'none'
   return namesOf(sent).every(name => typeof name === 'string') ? 'sets' : 'needs-primary'

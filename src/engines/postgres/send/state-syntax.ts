@@ -1,6 +1,8 @@
 /** How PostgreSQL spells the statements that make and end connection state: see `sql/state/state-reader.ts`. */
+
 import { type Changes, ending, inSequence, LOCK, making, NO_CHANGES, namedMatches } from '../../sql/state/names.ts'
 import type { HiddenState, Routine, StateSyntax } from '../../sql/state/state-reader.ts'
+import { touchesNoData } from '../../sql/statement/data-access.ts'
 import { OWN_TYPES, send } from '../driver/driver.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
 import type { Classified } from '../statement/classified.ts'
@@ -60,7 +62,7 @@ export const STATE_SYNTAX: StateSyntax<PostgresTypes> = {
     const { statement, leaves, isPending, reachesCode } = classified
     if (leaves === 'nothing') return false
     if (!statement.hasNames) return CALL_OR_DO.test(text) || (statement.kind === 'unknown' && BARE_CALL.test(text))
-    if (statement.functions.length === 0 || statement.onlyChangesSession || !(isPending || reachesCode)) return false
+    if (statement.functions.length === 0 || touchesNoData(statement) || !(isPending || reachesCode)) return false
 
     // The parser has judged a text that makes settings itself.
     if (!isAnywhere && statement.sets.length > 0) return false

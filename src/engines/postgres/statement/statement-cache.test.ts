@@ -46,11 +46,11 @@ test('keeps the verdict until the catalog is replaced', () => {
 test('remembers that a standby has refused a text, until the catalog is replaced', () => {
   const text = '/* tidemark: replica */ select app.f()'
   const classified = new StatementCache().get(text)
-  expect(classified.classifyWith(stable)).toMatchObject({ verdict: { allowed: true }, onlyReads: true })
+  expect(classified.classifyWith(stable)).toMatchObject({ verdict: { allowed: true }, isProvenRead: true })
   classified.classifyWith(stable).refuse()
-  expect(classified.classifyWith(stable)).toMatchObject({ verdict: { allowed: false }, onlyReads: false, isRefused: true })
+  expect(classified.classifyWith(stable)).toMatchObject({ verdict: { allowed: false }, isProvenRead: false, isRefused: true })
   const newer = classified.classifyWith(buildCatalog([row]))
-  expect(newer).toMatchObject({ verdict: { allowed: true }, onlyReads: true, isRefused: false })
+  expect(newer).toMatchObject({ verdict: { allowed: true }, isProvenRead: true, isRefused: false })
 })
 
 test('keeps at most the configured number of texts, and drops the least recently used ones', () => {
@@ -79,7 +79,7 @@ test('does not parse a text that is too long', () => {
   expect(cache.get(`select ${'1'.repeat(13)}`).statement.kind).toBe('read')
   const long = cache.get(`select ${'a'.repeat(14)}`)
   expect(long.statement).toMatchObject({ kind: 'read', isSkimmed: true, leavesState: true })
-  expect(long.classifyWith(stable)).toMatchObject({ onlyReads: false, state: 'any', scopes: undefined })
+  expect(long.classifyWith(stable)).toMatchObject({ isProvenRead: false, state: 'any', scopes: undefined })
   expect(long.classifyWith(stable).verdict).toEqual({ allowed: false, reason: 'it is longer than 20 characters', unknown: false })
   expect(cache.get(`select ${'b'.repeat(14)}`).classifyWith(stable).verdict.reason).toBe('it is longer than 20 characters')
   expect(cache.size).toBe(1)

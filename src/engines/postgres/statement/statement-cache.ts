@@ -5,7 +5,7 @@ import { reachedUse } from './catalog/reached-use.ts'
 import { reachesCode } from './catalog/reaches-code.ts'
 import { type StateUse, stateUse } from './catalog/state-use.ts'
 import { tableScopes } from './catalog/table-scopes.ts'
-import { onlyReads, refusal, type StandbyVerdict, standbyVerdict, writesElsewhere } from './catalog/verdict.ts'
+import { isProvenRead, refusal, type StandbyVerdict, standbyVerdict, writesElsewhere } from './catalog/verdict.ts'
 import { versionCheckOf } from './catalog/version-check.ts'
 import { analyse, unknownStatement } from './text/analyse.ts'
 import { MAX_SHORTENED, shortened, skimmed } from './text/long-text.ts'
@@ -22,7 +22,7 @@ export class Classification {
   readonly catalog: Catalog
   readonly #statement: Statement
   #verdict: StandbyVerdict | undefined
-  #onlyReads: boolean | undefined
+  #isProvenRead: boolean | undefined
   #isRemote: boolean | undefined
   #reachesCode: boolean | undefined
   #state: StateUse | undefined
@@ -41,10 +41,10 @@ export class Classification {
     return this.#verdict
   }
 
-  /** See `onlyReads`. */
-  get onlyReads(): boolean {
-    this.#onlyReads ??= onlyReads(this.#statement, this.catalog)
-    return this.#onlyReads && !this.#isRefused
+  /** See `isProvenRead`. */
+  get isProvenRead(): boolean {
+    this.#isProvenRead ??= isProvenRead(this.#statement, this.catalog)
+    return this.#isProvenRead && !this.#isRefused
   }
 
   /** See `writesElsewhere`. */
@@ -66,7 +66,7 @@ export class Classification {
 
   /** See `reachedUse`. */
   get use(): SessionUse {
-    this.#use ??= reachedUse(this.#statement, this.catalog, !this.onlyReads)
+    this.#use ??= reachedUse(this.#statement, this.catalog, !this.isProvenRead)
     return this.#use
   }
 

@@ -22,7 +22,7 @@ async function afterTwoCalls(setUp: (connection: Connection) => void) {
 
   const connection = new Connection()
   const once = vi.fn()
-  const classify = (text: string) => ({ statement: { onlyChangesSession: text.startsWith('SET') } })
+  const classify = (text: string) => ({ statement: { dataAccess: text.startsWith('SET') ? 'none' : 'may-write' } })
   const statements = { classify, executor: { log: { once } } } as never
   let inListener = (work: () => void) => work()
   const listener = vi.fn(async () => {

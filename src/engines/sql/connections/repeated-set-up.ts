@@ -17,11 +17,13 @@
  * A listener can also loop if its connections cannot be reset, as with a custom `Client` class or MySQL's `init_connect`. They are
  * closed instead, and each new one calls the listener. That loop never reaches this file, so it is not logged here.
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { inBackground } from '../../../core/context/in-background.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import { systemClock } from '../../../core/time/clock.ts'
 import type { SqlClassified } from '../statement/classified.ts'
+import { isSuspectRead, onlyReads, touchesNoData } from '../statement/data-access.ts'
 import { SetUpRecorder } from './set-up-recorder.ts'
 import { withoutStacking } from './without-stacking.ts'
 
@@ -77,7 +79,7 @@ export async function repeatSetUp(
 
     if (recorder === undefined) {
       repetition.recorder = new SetUpRecorder(connection, () => storage.getStore()?.connection === connection)
-    } else if (last === undefined || !recorder.mayReplay(text => writesNothing(statements, text))) {
+    } else if (last === undefined || !recorder.mayReplay(text => isHarmless(statements, text))) {
       statements.executor.log.once('set-up-loop', LOOP)
     } else if (systemClock.now() - last.at < MAX_RECORDING_AGE_MS) {
       last.restoreObject()
@@ -118,14 +120,14 @@ export function asPoolWork<T>(statements: Statements, work: () => T, text?: stri
 }
 
 /** By the statement's text, or by a function that it calls. */
-function maySet({ statement, state, onlyReads, isPending }: SqlClassified): boolean {
-  const callsCode = statement.kind === 'read' && !onlyReads && !isPending
+function maySet(classified: SqlClassified): boolean {
+  const { statement, state } = classified
   // PostgreSQL's and MySQL's names for state that needs a reset.
-  return statement.leavesState || (callsCode && (state === 'any' || state === 'leaves'))
+  return statement.leavesState || (isSuspectRead(classified) && (state === 'any' || state === 'leaves'))
 }
 
-function writesNothing(statements: Statements, text: string): boolean {
-  const { statement, onlyReads } = statements.classify(text)
+function isHarmless(statements: Statements, text: string): boolean {
+  const classified = statements.classify(text)
   // MySQL's SET can change the whole server.
-  return (statement.onlyChangesSession === true || onlyReads === true) && !/\b(global|persist)/i.test(text)
+  return (touchesNoData(classified.statement) || onlyReads(classified)) && !/\b(global|persist)/i.test(text)
 }

@@ -12,6 +12,7 @@
 import type { Outcome } from '../../../core/events/outcome.ts'
 import { isTokenless } from '../../../core/position/guarantee.ts'
 import type { BeginDeferral } from '../send/begin-deferral.ts'
+import { looksLikeWrite, touchesNoData } from '../statement/data-access.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import { joinModes, suitsStandby, type TransactionModes } from '../statement/transaction-modes.ts'
 import type { ClientStatement } from './held-connection.ts'
@@ -90,16 +91,14 @@ export class PlainTransaction<T extends SqlTypes> {
 
   /** To be called when a statement has succeeded. In a dry run, `routed` is the primary in a replica's place. */
   ran({ classified, scope }: ClientStatement<T>, text: string | undefined, routed: Outcome | undefined): void {
-    const { statement, standby, onlyReads, isPending } = classified
-    if (this.#deferral === undefined || statement.onlySetsLocally || statement.onlyChangesSession) return
-    const isRead = statement.kind === 'read'
+    const { statement } = classified
+    if (this.#deferral === undefined || statement.onlySetsLocally || touchesNoData(statement)) return
     if (routed !== undefined) {
       const isReplicas = routed.reason === undefined || routed.reason === 'replicas-off'
-      this.#mayHaveOldRows ||= isRead && isReplicas && !isTokenless(routed.guarantee)
+      this.#mayHaveOldRows ||= statement.kind === 'read' && isReplicas && !isTokenless(routed.guarantee)
       return
     }
-    const mayWrite = isRead ? !(standby || onlyReads || isPending) : statement.kind === 'write' || statement.kind === 'unknown'
-    if (!mayWrite || !this.#mayHaveOldRows) return
+    if (!looksLikeWrite(classified) || !this.#mayHaveOldRows) return
     this.#mayHaveOldRows = false
     this.#deferral.logWrite(scope, text)
   }

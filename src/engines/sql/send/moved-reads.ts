@@ -3,12 +3,14 @@
  * may write as far as Tidemark can tell, so it gets no read's outcome. But it ran on a replica before, and the primary needs
  * capacity for it.
  */
+
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { PrimaryStatements } from '../../../core/events/primary-statements.ts'
 import { noteListedTime } from '../../../core/events/read-time.ts'
 import { countPrimaryRead } from '../../../core/read/read-on-primary.ts'
 import type { StatementOptions } from '../options/query-options.ts'
-import type { SqlClassified, SqlStatement } from '../statement/classified.ts'
+import type { SqlClassified } from '../statement/classified.ts'
+import { textMayWrite } from '../statement/data-access.ts'
 
 interface Counters {
   readonly executor: { readonly cluster: Cluster }
@@ -16,7 +18,7 @@ interface Counters {
 }
 
 interface Sent {
-  readonly classified: SqlClassified & { readonly statement: SqlStatement & { readonly declaresCursor?: boolean } }
+  readonly classified: SqlClassified
   readonly options: StatementOptions
 }
 
@@ -30,8 +32,8 @@ export function countIfMoved(
   const { cluster } = executor
   if (options.side !== 'replica' || cluster.primary === undefined) return
 
-  const { kind, declaresCursor, writesNothing } = classified.statement
-  const mayRead = declaresCursor || ((kind === 'write' || kind === 'unknown') && !writesNothing)
+  const { kind, declaresCursor } = classified.statement
+  const mayRead = declaresCursor || ((kind === 'write' || kind === 'unknown') && textMayWrite(classified.statement))
   if (!mayRead) return
   noteListedTime(cluster.name, countPrimaryRead(cluster, cluster.primary, 'primary-only', text, reasons), durationMs)
 }

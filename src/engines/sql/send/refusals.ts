@@ -6,7 +6,7 @@
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlClassified } from '../statement/classified.ts'
-import { beginsLikeWrite } from '../statement/skim.ts'
+import { showsWrite } from '../statement/data-access.ts'
 
 const IS_WRITE =
   'db.replica.pool refuses this statement, because it writes or locks, as a replica would. Send it through db.primary.pool'
@@ -17,12 +17,7 @@ export function refusalOf(
   text: string | undefined,
   { side }: Pick<StatementOptions, 'side'>,
 ): Error | undefined {
-  if (side !== 'replica') return undefined
-
-  const { kind, writesByText, isSkimmed } = statement
-  const looksLikeWrite = isSkimmed ? kind === 'write' : kind === 'unknown' && beginsLikeWrite(text ?? '')
-  if (!writesByText && !looksLikeWrite) return undefined
-  return new ConfigurationError(IS_WRITE)
+  return side === 'replica' && showsWrite(statement, text) ? new ConfigurationError(IS_WRITE) : undefined
 }
 
 /** Throws {@link ConfigurationError} for an application's own pool, whose setup Tidemark cannot repeat on the primary. */

@@ -17,11 +17,8 @@ const ON_ANY_REPLICA: StatementOptions = {
 }
 
 /** Whether a statement that needs the primary through `db.pool` is an ordinary read with these options. */
-export function isReadOfReplicaPool(
-  { suitsReadPool, mayWrite, hint }: SqlStatement & { readonly mayWrite?: boolean },
-  options: StatementOptions | undefined,
-): boolean {
-  return options?.side === 'replica' && suitsReadPool === true && !mayWrite && (options.on ?? hint) !== 'primary'
+export function isReadOfReplicaPool({ suitsReadPool, hint }: SqlStatement, options: StatementOptions | undefined): boolean {
+  return options?.side === 'replica' && suitsReadPool === true && (options.on ?? hint) !== 'primary'
 }
 
 /** The options with which a lag check must be sent, without a session. `undefined`: it runs with those that it has. */

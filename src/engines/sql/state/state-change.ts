@@ -1,7 +1,9 @@
 /** Combines a statement's classification with the names of the state that it changes. */
+
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Clock } from '../../../core/time/clock.ts'
 import { runsAnywhere, type SqlStatement } from '../statement/classified.ts'
+import { touchesNoData } from '../statement/data-access.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import type { LeftStates } from './left-states.ts'
 import { type Changes, endsWithTransaction, LOCK, making, NO_CHANGES, TRANSACTION } from './names.ts'
@@ -47,7 +49,7 @@ export function stateChangeOf<T extends SqlTypes>(
   const begins = facts.transactionAfter === 'open'
   const mayCall = !facts.onlyLeavesState && !begins && !runsAnywhere(classified)
   if (mayCall && stateReader.syntax.callsRoutine(text, classified, isContinued)) return stateReader.changesByCalls(text)
-  if (!isAboutState && !begins && !isContinued && !statement.onlyChangesSession) return USES
+  if (!isAboutState && !begins && !isContinued && !touchesNoData(statement)) return USES
 
   const { makes, ends } = changesOf(statements, text, values, classified, facts)
   const isOnly = begins || facts.onlyLeavesState === true || statement.onlyLeavesState === true || onlyEnds(statement, ends)
@@ -94,8 +96,8 @@ function changesOf<T extends SqlTypes>(
   return isUnnamed && facts.onlyLeavesState ? making('other:unnamed') : { makes, ends: found.ends }
 }
 
-const onlyEnds = ({ onlyChangesSession, kind }: SqlStatement, ends: readonly string[]): boolean =>
-  ends.length > 0 && (onlyChangesSession === true || kind === 'session')
+const onlyEnds = (statement: SqlStatement, ends: readonly string[]): boolean =>
+  ends.length > 0 && (touchesNoData(statement) || statement.kind === 'session')
 
 const isLocalSetting = ({ onlySetsLocally, modes }: SqlStatement): boolean => onlySetsLocally === true || modes !== undefined
 

@@ -9,20 +9,23 @@ function lettersOf(facts, sent): string {
   return letters.map(letter => letter || '.').join('') + (isPrecaution ? '?' : '')
 }
 
-const factsOf = (kind, ofText = {}, ofCatalog = {}) => ({ statement: { kind, functions: [], ...ofText }, ...ofCatalog })
+const factsOf = (kind, ofText = {}, ofCatalog = {}) => ({
+  statement: { kind, dataAccess: 'may-write', functions: [], ...ofText },
+  ...ofCatalog,
+})
 
 const CALLS = { functions: ['f'] }
 const STATEMENTS = {
-  'read for a replica': factsOf('read', {}, { standby: true, onlyReads: true }),
-  'read for the primary': factsOf('read', CALLS, { onlyReads: true }),
-  'read after a migration': factsOf('read', {}, { onlyReads: true, isPending: true, wasPlain: true }),
+  'read for a replica': factsOf('read', {}, { standby: true, isProvenRead: true }),
+  'read for the primary': factsOf('read', CALLS, { isProvenRead: true }),
+  'read after a migration': factsOf('read', {}, { isProvenRead: true, isPending: true, wasPlain: true }),
   'read without code': factsOf('read'),
   'read with a function': factsOf('read', CALLS),
   'read of a view with code': factsOf('read', {}, { reachesCode: true }),
   'read of unknown names': factsOf('read', {}, { isPending: true }),
   'skimmed read': factsOf('read', { isSkimmed: true }),
-  setting: factsOf('session', { onlyChangesSession: true, writesNothing: true }),
-  lock: factsOf('read', { ...CALLS, writesNothing: true }),
+  setting: factsOf('session', { dataAccess: 'none' }),
+  lock: factsOf('read', { ...CALLS, dataAccess: 'reads' }),
   DECLARE: factsOf('session', { declaresCursor: true, takesSnapshot: true }),
   FETCH: factsOf('session'),
   write: factsOf('write'),

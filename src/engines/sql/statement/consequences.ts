@@ -31,13 +31,13 @@
  *    as a write if the server refuses. A client's connection cannot be made read-only, so it gets this row. In a transaction
  *    it is a plain read, and gets no policy even if it writes.
  */
-import { type Consequences, OF_READ, OF_WRITE } from '../../../core/write/consequences.ts'
-import type { SqlClassified, SqlStatement } from './classified.ts'
 
-/** A classification, with the facts that only PostgreSQL's has. */
+import { type Consequences, OF_READ, OF_WRITE } from '../../../core/write/consequences.ts'
+import type { SqlClassified } from './classified.ts'
+import { mayChangeData, onlyReads, touchesNoData } from './data-access.ts'
+
+/** A classification, with a fact that only PostgreSQL's has. */
 interface Facts extends SqlClassified {
-  readonly statement: SqlStatement & { readonly functions?: readonly unknown[]; readonly declaresCursor?: boolean }
-  readonly reachesCode?: boolean | undefined
   readonly wasPlain?: boolean | undefined
 }
 
@@ -72,17 +72,17 @@ export function consequencesOf(facts: Facts, sent: Single | Kept | Proxied): Con
 }
 
 function ofSingle(facts: Facts, { fallback, isUnguarded = false }: Single): Consequences {
-  const { kind, isSkimmed, onlyChangesSession } = facts.statement
+  const { kind, isSkimmed } = facts.statement
   const isRead = kind === 'read'
   const isSkimmedRead = isRead && isSkimmed === true
   const isPrecaution = isUnguarded || isSkimmedRead || (isRead && facts.isPending === true)
 
-  const isPlainRead = isRead && facts.onlyReads === true && !isUnguarded
+  const isPlainRead = isRead && onlyReads(facts) && !isUnguarded
   if (isPlainRead) return isPrecaution ? { ...OF_READ, isPrecaution } : OF_READ
 
   return {
     ...OF_WRITE,
-    isHeld: !onlyChangesSession || fallback !== undefined,
+    isHeld: !touchesNoData(facts.statement) || fallback !== undefined,
     getsPolicy: isUnguarded || fallback === 'needs-primary' || mayChangeData(facts),
     countsWrite: !isSkimmedRead,
     isPrecaution,
@@ -90,24 +90,25 @@ function ofSingle(facts: Facts, { fallback, isUnguarded = false }: Single): Cons
 }
 
 function ofKept(facts: Facts, { path, standby, hasCommitWait }: Kept): Consequences {
-  const { kind, onlyChangesSession } = facts.statement
+  const { kind } = facts.statement
   if (standby || kind === 'begin') return OF_READ
   // A COMMIT has the consequences of its transaction's statements.
   if (kind === 'end') return { ...OF_READ, mayRetry: false }
 
-  const skipsHold = onlyChangesSession === true && path === 'kept' && hasCommitWait
+  const skipsHold = touchesNoData(facts.statement) && path === 'kept' && hasCommitWait
   // A `session` statement may write, too: FETCH runs the query of its cursor.
   const onlyMightWrite = path === 'cursor' && (kind === 'read' || kind === 'session')
   const getsPolicy = mayChangeData(facts) && (onlyMightWrite ? 'in-transaction' : true)
   return { ...OF_WRITE, isHeld: !skipsHold, getsPolicy }
 }
 
-function ofProxied({ statement, onlyReads, wasPlain }: Facts, { pins }: Proxied): Consequences {
-  const { kind, takesSnapshot, declaresCursor, onlyChangesSession } = statement
+function ofProxied(facts: Facts, { pins }: Proxied): Consequences {
+  const { statement, wasPlain } = facts
+  const { kind, takesSnapshot, declaresCursor } = statement
 
   // Only a migration can have made such a read a write. Its own client would see that write, and nobody waits.
-  const wasPlainRead = wasPlain === true && onlyReads === true
-  const mayTouchRows = !onlyChangesSession && (kind !== 'session' || takesSnapshot === true)
+  const wasPlainRead = wasPlain === true && onlyReads(facts)
+  const mayTouchRows = !touchesNoData(statement) && (kind !== 'session' || takesSnapshot === true)
   const mayWrite = !wasPlainRead && pins && mayTouchRows
 
   return {
@@ -118,14 +119,4 @@ function ofProxied({ statement, onlyReads, wasPlain }: Facts, { pins }: Proxied)
     mayRetry: false,
     isPrecaution: wasPlainRead,
   }
-}
-
-function mayChangeData({ statement, onlyReads, isPending, reachesCode }: Facts): boolean {
-  const { kind, writesNothing, isSkimmed, declaresCursor, functions } = statement
-  if (writesNothing || onlyReads) return false
-
-  // Without a function, only a view or a policy could make a query write. Until the catalog has answered, any name may be one.
-  const isQuery = kind === 'read' ? !isSkimmed : kind === 'session' && declaresCursor
-  const runsNoCode = functions?.length === 0 && !isPending && !reachesCode
-  return !(isQuery && runsNoCode)
 }

@@ -2,32 +2,33 @@
  * What each engine concludes about a text. The letters: it touches **N**o data, its **T**ext may write, it **O**nly reads, a
  * **R**ead-only server refuses it, and the write **P**olicy applies. A small `p`: the policy applies after a replica's refusal.
  */
+
+import { globSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { Classifier } from '../../mysql/statement/index.ts'
 import { analyse, emptyCatalog, loadParser } from '../../postgres/statement/index.ts'
 import { Classification } from '../../postgres/statement/statement-cache.ts'
-import { refusalOf } from '../send/refusals.ts'
-import { consequencesOf, SINGLE } from './consequences.ts'
+import { asRefusedRead, mayChangeData, onlyReads, showsWrite, textMayWrite, touchesNoData } from './data-access.ts'
 
 beforeAll(loadParser)
 
 function lettersOf(classified, text: string): string {
   const { statement } = classified
-  const getsPolicy = facts => consequencesOf(facts, SINGLE).getsPolicy
   const letters = [
-    statement.onlyChangesSession && 'N',
-    (statement.mayWrite ?? !statement.writesNothing) && 'T',
-    classified.onlyReads && 'O',
-    refusalOf(classified, text, { side: 'replica' }) && 'R',
-    getsPolicy(classified) ? 'P' : getsPolicy({ ...classified, onlyReads: false }) && 'p',
+    touchesNoData(statement) && 'N',
+    textMayWrite(statement) && 'T',
+    onlyReads(classified) && 'O',
+    showsWrite(statement, text) && 'R',
+    mayChangeData(classified) ? 'P' : mayChangeData(asRefusedRead(classified)) && 'p',
   ]
   return letters.map(letter => letter || '.').join('')
 }
 
 function onPostgres(text: string) {
   const statement = analyse(text)
-  const { onlyReads, reachesCode } = new Classification(statement, emptyCatalog)
-  return { statement, onlyReads, reachesCode }
+  const { isProvenRead, reachesCode } = new Classification(statement, emptyCatalog)
+  return { statement, isProvenRead, reachesCode }
 }
 
 test.each([
@@ -98,4 +99,12 @@ test.each([
   ['.T..P', ''],
 ])('on MySQL, %s: %s', (expected, text) => {
   expect(lettersOf(new Classifier().classify(text), text)).toBe(expected)
+})
+
+test('only the classifiers and data-access.ts name the facts', () => {
+  const src = join(import.meta.dirname, '../../..')
+  const namesFact = file => /\b(dataAccess|needsWritableServer|isProvenRead)\b/.test(readFileSync(join(src, file), 'utf8'))
+  const files = globSync('**/*.ts', { cwd: src, exclude: ['**/*.test.ts', 'engines/{mysql,postgres}/statement/**'] })
+
+  expect(files.filter(namesFact)).toEqual([join('engines', 'sql', 'statement', 'data-access.ts')])
 })

@@ -8,7 +8,9 @@
  * The classification does not hold for a session with a temporary object, which may hide a table behind a view that writes.
  * Such a session's cursors count as writes, as its reads stay on the primary (`SessionState.mayHaveTemporary`).
  */
+
 import type { Classified } from '../../../engines/postgres/statement/classified.ts'
+import { onlyReads } from '../../../engines/sql/statement/data-access.ts'
 import type { Client } from '../state/client.ts'
 
 const NAME = /(?:"[^"]*")+\s*|[\w$\P{ASCII}]+\s+/u.source
@@ -33,5 +35,5 @@ export function plainCursorQuery(statement: string | undefined, { state }: Clien
   if (text === undefined) return undefined
 
   const query = state.classify(text)
-  return query.onlyReads && (!query.reachesCode || query.wasPlain) ? query : undefined
+  return onlyReads(query) && (!query.reachesCode || query.wasPlain) ? query : undefined
 }

@@ -1,10 +1,12 @@
 /** Notes what a request does that is about to run on the primary: to the session, to its transaction, and to the counters. */
+
 import type { Listed } from '../../../core/events/primary-statements.ts'
 import { countPrimaryRead } from '../../../core/read/read-on-primary.ts'
 import type { Classified } from '../../../engines/postgres/statement/classified.ts'
 import { UNKNOWN_SETTINGS_WARNING } from '../../../engines/postgres/statement/text/session-use.ts'
 import { pinsTransaction } from '../../../engines/postgres/transaction-rule.ts'
 import { consequencesOf } from '../../../engines/sql/statement/consequences.ts'
+import { onlyReads, touchesNoData } from '../../../engines/sql/statement/data-access.ts'
 import { logLongRead } from '../../../engines/sql/statement/skim.ts'
 import type { ServerConnection } from '../../backend/server-connection.ts'
 import type { WireStep } from '../../backend/step.ts'
@@ -117,17 +119,17 @@ class PrimaryRequest {
   #noteStatement(step: WireStep, text: string): boolean {
     const { state } = this.#client
     const classified = state.classify(text)
-    const { kind, sets, takesSnapshot, onlyChangesSession, declaresCursor } = classified.statement
+    const { kind, sets, takesSnapshot, declaresCursor } = classified.statement
     state.noteStatement(text, classified)
 
     // A SET does not pin: the transaction stays open on the primary, so it keeps the setting.
     const isSet = kind === 'session' && sets.length > 0
     const pins = !isSet && pinsTransaction(classified)
     this.#pins ||= pins
-    this.#showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
+    this.#showsData ||= takesSnapshot && !touchesNoData(classified.statement) && !readsNoTable(classified)
 
     const query = declaresCursor && !state.mayHaveTemporary ? plainCursorQuery(text, this.#client) : undefined
-    const isUnreplicatedJoin = this.#why.reason === 'primary-only' && classified.onlyReads && classified.showsReplicatedRows
+    const isUnreplicatedJoin = this.#why.reason === 'primary-only' && onlyReads(classified) && classified.showsReplicatedRows
     this.#showsReplicatedRows ||= query !== undefined || isUnreplicatedJoin === true
     const sent = { path: 'proxy', pins: query === undefined ? pins : pinsTransaction(query) } as const
     const { recordsPosition, isHeld, countsWrite } = consequencesOf(query ?? classified, sent)

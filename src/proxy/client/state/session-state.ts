@@ -11,8 +11,10 @@
  * In a transaction the same internal query gives the local values. So the expression of a `set_config` runs once, on the
  * primary, and the transaction's reads can still use replicas.
  */
+
 import type { Classified } from '../../../engines/postgres/statement/classified.ts'
 import type { SettingChange } from '../../../engines/postgres/statement/index.ts'
+import { onlyReads, touchesNoData } from '../../../engines/sql/statement/data-access.ts'
 import type { DatabaseCatalog } from '../../backend/catalogs.ts'
 import type { Context } from '../../backend/context.ts'
 import type { ServerConnection } from '../../backend/server-connection.ts'
@@ -144,12 +146,12 @@ export class SessionState {
   }
 
   noteStatement(text: string, classified: Classified): void {
-    const { statement, onlyReads, reachesCode, leaves } = classified
+    const { statement, reachesCode, leaves } = classified
     this.#changesCatalog ||= statement.changesCatalog
     // The arguments of `set_config` may have other values the next time.
     if (statement.kind !== 'session' && statement.sets.length > 0) this.earlier.loseTrack()
     for (const change of statement.sets) this.#noteSet(change)
-    if (onlyReads || statement.onlySetsLocally || (statement.onlyChangesSession && leaves === 'nothing')) return
+    if (onlyReads(classified) || statement.onlySetsLocally || (touchesNoData(statement) && leaves === 'nothing')) return
     this.#hasWritten ||= statement.kind !== 'session'
     // Any program may replace the code, so its analysis only decides whether the session can be rebuilt.
     if (reachesCode !== false && statement.kind !== 'session') this.#expire()

@@ -54,7 +54,7 @@ export function standbyVerdict(statement: Statement, catalog: Catalog): StandbyV
 }
 
 /** Whether an SQL text certainly writes nothing, on any server. Ignores hints such as `tidemark: replica`. */
-export function onlyReads(statement: Statement, catalog: Catalog): boolean {
+export function isProvenRead(statement: Statement, catalog: Catalog): boolean {
   if (statement.kind !== 'read' || statement.leavesState || catalog.obstacle !== undefined) return false
   const { obstacle, unknown } = new Inspection(statement, catalog, mayWrite).inspect()
   return obstacle === undefined && unknown === undefined

@@ -4,14 +4,14 @@ import { constantSettings } from './constant-settings.ts'
 import { hintOf } from './hint.ts'
 import { isLagCheck } from './lag-check.ts'
 import { NameCollector } from './names.ts'
+import { needsWritableServer } from './needs-writable-server.ts'
 import { CURSOR_WITH_HOLD, onlyLeavesState } from './only-state.ts'
 import { type Fields, parse } from './parser.ts'
 import { ANY_USE, joined, LEAVES_ANYTHING, NO_USE } from './session-use.ts'
 import type { Statement } from './statement.ts'
 import { isTemporaryDdl } from './temporary-ddl.ts'
-import { onlyChangesSession, onlySetsLocally, writesNothing } from './text-settings.ts'
+import { dataAccessOf, onlySetsLocally } from './text-settings.ts'
 import { constant, isFields, list, nodeOf } from './tree.ts'
-import { writesByText } from './writes-by-text.ts'
 
 /** One statement of a text that may hold several. */
 interface Part {
@@ -80,9 +80,8 @@ export function analyse(text: string): Statement {
     changesReading: names.changesReading,
     showsSettings: names.showsSettings,
     ...settingsOf(parsed.statements, parts, names),
-    onlyChangesSession: parsed.statements.every(onlyChangesSession),
-    writesNothing: parsed.statements.every(writesNothing),
-    writesByText: writesByText({ statements: parsed.statements, writes, nodeTypes: names.otherNodes }),
+    dataAccess: dataAccessOf(parsed.statements),
+    needsWritableServer: needsWritableServer({ statements: parsed.statements, writes, nodeTypes: names.otherNodes }),
     showsReplication,
     suitsReadPool: showsReplication,
     prepared: names.prepared,
@@ -121,6 +120,8 @@ export function unknownStatement(reason: string, hint?: 'primary' | 'replica'): 
     declaresCursor: false,
     sets: [],
     onlySetsLocally: false,
+    dataAccess: 'may-write' as const,
+    needsWritableServer: false,
     ownUse: ANY_USE,
   }
 
@@ -174,14 +175,14 @@ function kindOf(parts: readonly Part[], names: NameCollector): Part['kind'] | 'u
   const [first] = parts
   if (first === undefined) return 'unknown'
   if (parts.length === 1 && first.kind !== 'read') return first.kind
-  if (parts.every(part => part.kind === 'read')) return onlyReads(names) ? 'read' : 'write'
+  if (parts.every(part => part.kind === 'read')) return hasOnlyReads(names) ? 'read' : 'write'
   return parts.every(part => part.kind === 'session') ? 'session' : 'write'
 }
 
 /** The statements that count as reads. */
 const READ_STATEMENTS: ReadonlySet<string> = new Set(['SelectStmt', 'ExplainStmt', 'VariableShowStmt', 'CopyStmt'])
 
-function onlyReads(names: NameCollector): boolean {
+function hasOnlyReads(names: NameCollector): boolean {
   return [...names.otherNodes].every(tag => READ_STATEMENTS.has(tag))
 }
 

@@ -1,3 +1,4 @@
+import type { TextAccess } from '../../../sql/statement/data-access.ts'
 import type { TransactionModes } from '../../../sql/statement/transaction-modes.ts'
 import type { ConstantSetting } from './constant-settings.ts'
 import type { SessionUse } from './session-use.ts'
@@ -47,7 +48,7 @@ export interface SettingChange {
 export type StatementKind = 'read' | 'write' | 'begin' | 'end' | 'session' | 'unknown'
 
 /** The facts about an SQL text that depend on the text alone. Immutable. */
-export interface Statement {
+export interface Statement extends TextAccess {
   readonly kind: StatementKind
   /** The reason why the text is not a `read`. Empty for a read. */
   readonly reason: string
@@ -73,12 +74,6 @@ export interface Statement {
   readonly onlySetsLocally: boolean
   /** Whether the text's only purpose is state that a reset removes. Default false. */
   readonly onlyLeavesState?: boolean | undefined
-  /** Whether the text touches no row and takes no lock: SET, `set_config()`, an unlock, a savepoint and the like. Default false. */
-  readonly onlyChangesSession?: boolean
-  /** Whether the text changes no data, although it may take a lock or leave state. Default false. */
-  readonly writesNothing?: boolean
-  /** Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
-  readonly writesByText?: boolean | undefined
   /** Whether `db.replica.pool` sends it to a replica even if `db.pool` does not. Default false. */
   readonly suitsReadPool?: boolean | undefined
   /** Whether the text asks a server how far its replication is. Default false. */

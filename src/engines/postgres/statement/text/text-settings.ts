@@ -1,4 +1,5 @@
 /** Finds what a parsed SQL text depends on and which settings it changes by itself, without the code that it reaches. */
+import type { DataAccess } from '../../../sql/statement/data-access.ts'
 import { STATEFUL } from './builtins.ts'
 import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from './dependencies.ts'
 import type { Fields } from './parser.ts'
@@ -151,7 +152,7 @@ const WITHOUT_END = /^TRANS_STMT_(BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK_TO)$/
 /** Taking a lock is not among them: it tells that the last holder has committed. */
 const SESSION_FUNCTION = /^(set_config|current_setting|setseed|pg_advisory_unlock(_shared|_all)?|hashtext(extended)?)$/
 
-/** See `Statement.onlyChangesSession`. */
+/** Whether the statement touches no row and takes no lock. */
 export function onlyChangesSession(statement: Fields): boolean {
   const control = nodeOf(statement, 'TransactionStmt')
   if (control !== undefined) return WITHOUT_END.test(text(control.kind))
@@ -163,8 +164,12 @@ export function onlyChangesSession(statement: Fields): boolean {
 const WITHOUT_WRITE = /^(Listen|Lock|Fetch|ConstraintsSet)Stmt$/
 const LOCK_FUNCTION = /^pg_(try_)?advisory_(xact_)?lock(_shared)?$/
 
-/** See `Statement.writesNothing`. */
-export function writesNothing(statement: Fields): boolean {
+export function dataAccessOf(statements: readonly Fields[]): DataAccess {
+  if (statements.every(onlyChangesSession)) return 'none'
+  return statements.every(changesNoData) ? 'reads' : 'may-write'
+}
+
+function changesNoData(statement: Fields): boolean {
   if (onlyChangesSession(statement) || WITHOUT_WRITE.test(Object.keys(statement)[0] ?? '')) return true
   return selectsOnly(statement, value => isPlainCall(value, LOCK_FUNCTION, isSessionValue))
 }

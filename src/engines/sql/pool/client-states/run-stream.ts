@@ -1,7 +1,9 @@
 /** Runs a cursor or a stream of a checked-out client. It stays open across round trips, so it always holds a connection. */
+
 import type { Scope } from '../../../../core/execution/execution-context.ts'
 import type { Reroute } from '../../../../core/routing/reroute.ts'
 import type { StatementOptions } from '../../options/query-options.ts'
+import { asRefusedRead } from '../../statement/data-access.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import type { SqlHeldConnection } from '../held-connection.ts'
 import type { Client, StreamStatement } from './client-state.ts'
@@ -107,8 +109,14 @@ async function runOnReplica<T extends SqlTypes, C extends SqlHeldConnection<T>>(
 
   // A statement that a replica has refused may write.
   const reason = reroute.primaryReason ?? 'replica-failed'
-  const asWrite = reason === 'primary-only' && { standby: false, onlyReads: false, scopes: undefined }
-  const moved = () => ({ ...first, reason, classified: { ...statement().classified, ...asWrite } })
+  const moved = () => {
+    const { classified } = statement()
+    return {
+      ...first,
+      reason,
+      classified: reason === 'primary-only' ? { ...asRefusedRead(classified), standby: false } : classified,
+    }
+  }
 
   const failure = await runOnPrimary(client, moved, work)
   if (failure === undefined) logRetry(client, reroute)

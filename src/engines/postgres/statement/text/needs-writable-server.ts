@@ -19,7 +19,7 @@ export interface ParsedText {
   readonly nodeTypes: ReadonlySet<string>
 }
 
-export function writesByText({ statements, writes, nodeTypes }: ParsedText): boolean {
+export function needsWritableServer({ statements, writes, nodeTypes }: ParsedText): boolean {
   if (statements.every(onlyPlans)) return false
 
   const hasNestedWrite = NESTED_WRITES.some(type => nodeTypes.has(type))
