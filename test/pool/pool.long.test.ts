@@ -275,34 +275,27 @@ describe('events, counts and the end', () => {
     const { pool } = db
     const terminateAll = () =>
       setup.plain.primary!.query(
-        "select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'tidemark' and pid <> pg_backend_pid()",
+        "select pg_terminate_backend(pid, 10000) from pg_stat_activity where application_name = 'tidemark'",
       )
-    await pool.query('select 1')
-    await setup.nothingLeased()
+    // A read could run on a replica, and leave the primary's pool without a connection to terminate.
+    const useConnectionToPrimary = async () => {
+      const works = () => pool.query('select pg_current_xact_id()').then(Boolean, () => false)
+      await until(works, 'a query worked')
+      await setup.nothingLeased()
+    }
+
+    await useConnectionToPrimary()
     // There is no listener, and the process must not crash.
     await terminateAll()
-    await until(
-      () =>
-        pool.query('select 1').then(
-          () => true,
-          () => false,
-        ),
-      'a query worked',
-    )
+    await useConnectionToPrimary()
+
     const errors: Error[] = []
     const listener = (error: Error) => errors.push(error)
     pool.on('error', listener)
     await terminateAll()
     await until(() => errors.length > 0, '"error" was emitted')
     expect(errors[0]).toMatchObject({ code: '57P01' })
-    await until(
-      () =>
-        pool.query('select 1').then(
-          () => true,
-          () => false,
-        ),
-      'a query worked',
-    )
+    await useConnectionToPrimary()
     pool.removeListener('error', listener)
   })
 
