@@ -15,26 +15,50 @@ function restsOf(budget: LogBudget, savedMs: (now: number) => number, endsAt: nu
 }
 
 test('2,500 records a second are decoded without a rest, and so is one burst', () => {
-  const budget = new LogBudget()
+  const budget = new LogBudget(() => 10)
   expect(budget.decoded(25_000, 0)).toBe(false)
   for (let now = 100; now < 60_000; now += 100) expect(budget.decoded(250, now)).toBe(false)
 })
 
 test('after more, it rests until the rate is kept again', () => {
-  const budget = new LogBudget()
+  const budget = new LogBudget(() => 10)
   expect(budget.decoded(30_000, 0)).toBe(true)
   expect([11_999, 12_000].map(now => budget.isResting(now))).toEqual([true, false])
 })
 
 test('while the moved reads outweigh the reading of the log, it never rests', () => {
-  expect(restsOf(new LogBudget(), () => 1.1, 200_000)).toEqual([])
+  expect(restsOf(new LogBudget(() => 10), () => 1.1, 200_000)).toEqual([])
 })
 
 test('otherwise its rests double up to a minute', () => {
-  expect(restsOf(new LogBudget(), () => 0.9, 200_000)).toEqual([10_000, 20_000, 40_000, 60_000, 60_000])
+  expect(restsOf(new LogBudget(() => 10), () => 0.9, 200_000)).toEqual([10_000, 20_000, 40_000, 60_000, 60_000])
 })
 
 test('after a window with a gain, the next rest is short again', () => {
   const savedMs = (now: number) => (now > 45_000 && now < 60_000 ? 1.5 : 0)
-  expect(restsOf(new LogBudget(), savedMs, 75_000)).toEqual([10_000, 20_000, 10_000])
+  expect(restsOf(new LogBudget(() => 10), savedMs, 75_000)).toEqual([10_000, 20_000, 10_000])
+})
+
+test('a rest after a loss ends once the lag has doubled, but not again at that lag', () => {
+  let lagMs = 10
+  const budget = new LogBudget(() => lagMs)
+  const loseFrom = (start: number) => {
+    for (let now = start; now <= start + 9_000; now += 100) budget.spent(1, now)
+  }
+  const restsAt = (now: number, atLagMs: number) => {
+    lagMs = atLagMs
+    return budget.isResting(now)
+  }
+
+  loseFrom(0)
+  expect([restsAt(9_100, 20), restsAt(9_200, 50), restsAt(9_300, 10)]).toEqual([true, false, false])
+  loseFrom(11_000)
+  expect([restsAt(20_100, 50), restsAt(20_200, 101)]).toEqual([true, false])
+})
+
+test('no lag ends a rest after too many records or a failure', () => {
+  const [flooded, failed] = [new LogBudget(() => 5_000), new LogBudget(() => 5_000)]
+  flooded.decoded(30_000, 0)
+  failed.failed(0)
+  expect([flooded.isResting(9_000), failed.isResting(9_000)]).toEqual([true, true])
 })

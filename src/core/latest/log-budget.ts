@@ -3,6 +3,9 @@
  *
  * Every process has the primary decode the log for itself. So an import would cost the primary more to decode than to run, and
  * a process with only cheap reads, or with few reads per commit, would add more work than it moves to replicas.
+ *
+ * At little lag, replicas serve most reads anyway, so the log saves little. That says nothing about a greater lag. A rest after a
+ * loss therefore ends once the lag has doubled. Each such end doubles the bound again, so a lag that only wavers ends few rests.
  */
 
 const RECORDS_PER_SECOND = 2_500
@@ -17,15 +20,25 @@ const RESTS_MS = [10_000, 20_000, 40_000, 60_000] as const
 const msToPayFor = (records: number): number => (1_000 * records) / RECORDS_PER_SECOND
 
 export class LogBudget {
+  readonly #lagMs: () => number
   #restsUntil = Number.NEGATIVE_INFINITY
+  /** The end of the rest after a loss. */
+  #pausedUntil = Number.NEGATIVE_INFINITY
+  /** The greatest lag at which the log has saved too little since its last gain. Milliseconds. */
+  #lostAtLagMs = 0
   /** The time at which the records decoded so far are within the rate. */
   #paidAt = Number.NEGATIVE_INFINITY
   #spentAt = Number.NEGATIVE_INFINITY
-  #window = { followedMs: 0, gainMs: 0 }
+  #window = { followedMs: 0, gainMs: 0, sumOfLags: 0 }
   #losses = 0
 
+  /** `lagMs` returns the present replication lag. */
+  constructor(lagMs: () => number) {
+    this.#lagMs = lagMs
+  }
+
   isResting(now: number): boolean {
-    return now < this.#restsUntil
+    return now < this.#restsUntil || (now < this.#pausedUntil && !this.#endsPause())
   }
 
   rest(now: number, ms: number): void {
@@ -47,18 +60,39 @@ export class LogBudget {
 
   /** Reading a part of the log has kept the primary busy for `ms`. At the end of a window with a loss, a rest begins. */
   spent(ms: number, now: number): void {
-    this.#window.gainMs -= ms
-    this.#window.followedMs += Math.min(now - this.#spentAt, LONGEST_GAP_MS)
+    const window = this.#window
+    const passedMs = Math.min(now - this.#spentAt, LONGEST_GAP_MS)
+    window.gainMs -= ms
+    window.followedMs += passedMs
+    window.sumOfLags += passedMs * this.#lagMs()
     this.#spentAt = now
-    if (this.#window.followedMs < WINDOW_MS) return
+    if (window.followedMs < WINDOW_MS) return
 
-    if (this.#window.gainMs < 0) this.lost(now)
-    else this.#losses = 0
-    this.#window = { followedMs: 0, gainMs: 0 }
+    this.#window = { followedMs: 0, gainMs: 0, sumOfLags: 0 }
+    if (window.gainMs < 0) {
+      this.#pausedUntil = now + this.#nextRestMs()
+      this.#lostAtLagMs = Math.max(this.#lostAtLagMs, window.sumOfLags / window.followedMs)
+    } else {
+      this.#losses = 0
+      this.#lostAtLagMs = 0
+    }
   }
 
-  /** Begins a rest that is longer than the one before. */
-  lost(now: number): void {
-    this.rest(now, RESTS_MS[Math.min(this.#losses++, RESTS_MS.length - 1)]!)
+  /** The log could not be read. Begins a rest that is longer than the one before. */
+  failed(now: number): void {
+    this.rest(now, this.#nextRestMs())
+  }
+
+  #nextRestMs(): number {
+    return RESTS_MS[Math.min(this.#losses++, RESTS_MS.length - 1)]!
+  }
+
+  #endsPause(): boolean {
+    const lagMs = this.#lagMs()
+    if (lagMs <= 2 * this.#lostAtLagMs) return false
+
+    this.#lostAtLagMs = lagMs
+    this.#pausedUntil = Number.NEGATIVE_INFINITY
+    return true
   }
 }

@@ -15,6 +15,7 @@ import { LogUnavailable } from '../execution/log-part.ts'
 import type { Node } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'
 import type { FencePosition } from '../routing/fence.ts'
+import { isReadable } from '../routing/pick-replica.ts'
 import { LogBudget } from './log-budget.ts'
 import { TableMarks } from './table-marks.ts'
 
@@ -51,7 +52,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
   obstacle: string | undefined
   readonly #context: ExecutionContext<L, N>
   readonly #isOnDemand: boolean
-  readonly #budget = new LogBudget()
+  readonly #budget = new LogBudget(() => leastLagMs(this.#context.cluster.nodes))
   #followed: Followed | undefined
   #wantedAt = Number.NEGATIVE_INFINITY
   /** The attempts in a row that have failed. */
@@ -147,10 +148,16 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
       return
     }
 
-    if (this.#isOnDemand) this.#budget.lost(clock.now())
+    if (this.#isOnDemand) this.#budget.failed(clock.now())
     else this.#budget.rest(clock.now(), RETRY_MS)
     if (++this.#failures === (this.#isOnDemand ? 2 : 1) && !monitor.isStopped) warn(unread(primary, error))
   }
+}
+
+/** The lag of the replica that reads would wait for. 0 if there is none. */
+function leastLagMs(nodes: readonly Node[]): number {
+  const lags = nodes.filter(node => isReadable(node, undefined)).map(node => node.replay.lagMs)
+  return lags.length === 0 ? 0 : Math.min(...lags)
 }
 
 function isSameLog(one: Observation, other: Observation): boolean {

@@ -69,9 +69,13 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
     return { ...fence, needsMarks: true }
   }
 
-  /** A replica has served a read whose fence `needsMarks`. The round trip is no gain: the read has cost a position query instead. */
+  /**
+   * A replica has served a read whose fence `needsMarks`. The round trip is no gain: the read has cost a position query instead.
+   * A replica's round trip is measured rarely, and so is often too high. The primary's is too high if that is further away.
+   */
   noteServed(replica: Node, durationMs: number): void {
-    this.#queries.log?.noteMoved(Math.max(0, durationMs - replica.health.latencyMs))
+    const roundTripMs = Math.min(replica.health.latencyMs, (this.#context.cluster.primary ?? replica).health.latencyMs)
+    this.#queries.log?.noteMoved(Math.max(0, durationMs - roundTripMs))
   }
 
   /** Whether {@link noteKeptByLag} could change anything for this read. */
