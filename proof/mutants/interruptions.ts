@@ -39,7 +39,7 @@ export const INTERRUPTION_MUTANTS: readonly SourceMutant[] = [
       address('an address that breaks its connections is left after three polls'),
     ],
   ]),
-  ...mutantsOf('src/core/read/reading.ts', [
+  ...mutantsOf('src/modes/order/tracked-read.ts', [
     [
       'primary-claims-less',
       'if (isFromPrimary)',

@@ -19,7 +19,7 @@ import { LatestFences } from '../core/latest/latest-fences.ts'
 import { PositionChecks } from '../core/latest/position-checks.ts'
 import type { Node } from '../core/node/node.ts'
 import type { ReadOptions, RouteOptions } from '../core/read/read-options.ts'
-import type { Reading } from '../core/read/reading.ts'
+import type { Reading, WantedRead } from '../core/read/reading.ts'
 import { Reads, type SendRead } from '../core/read/reads.ts'
 import type { Clock } from '../core/time/clock.ts'
 import type { Transaction } from '../core/transaction/transaction.ts'
@@ -32,6 +32,7 @@ import { CommitWait } from '../modes/commit-wait/commit-wait.ts'
 import { FrequentCommits } from '../modes/commit-wait/frequent-commits.ts'
 import { Commits } from '../modes/commits/commits.ts'
 import type { Callers } from '../modes/order/callers.ts'
+import { trackerOf } from '../modes/order/tracked-read.ts'
 import { Fences } from '../modes/sessions/fences/fences.ts'
 import type { Session } from '../modes/sessions/session/session.ts'
 import type { Executor as PublicExecutor } from './public-executor.ts'
@@ -92,7 +93,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
     const { inFlight, replicaErrors, failedSetups, failover, commitWait, callers, positions } = this
     const commits = new Commits(context)
-    this.#reads = new Reads({ context, gate, fences, inFlight, failover, latest, replicaErrors, failedSetups })
+    const trackRead = (read: WantedRead) => trackerOf(read, { context, latest })
+    this.#reads = new Reads({ context, gate, fences, inFlight, failover, latest, replicaErrors, failedSetups, trackRead })
     context.router.waitingRoom.onWanted = new LogFlusher(context).want
     this.#writes = new Writes(context, fences, primary, inFlight, commits, commitWait, callers)
     this.#transactions = new TransactionStarter({

@@ -7,7 +7,7 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
-    file: 'src/modes/order/read-order.ts',
+    file: 'src/modes/order/tracked-read.ts',
     find: 'this.#callers.allows(ofCaller, source)',
     replace: 'true',
   }),

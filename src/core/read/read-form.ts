@@ -1,9 +1,8 @@
-/** Decides whether a read also asks the server for its position, and records the answers in the session. */
+/** Decides whether a read also asks the server for its position, and judges that position. */
 
-import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Node } from '../node/node.ts'
-import { Position } from '../position/position.ts'
+import type { Position } from '../position/position.ts'
 import { hadApplied, type Observation } from '../position/timeline.ts'
 import { entriesOf, type Fence } from '../routing/fence.ts'
 
@@ -32,18 +31,9 @@ export interface ReadAnswer<R> {
   readonly checked?: Observation | undefined
 }
 
-/**
- * Chooses how to send a read. `isPrimary`: whether it goes to the primary. Only the primary's position is certain to
- * include all writes of the session. If a rung allows stale reads, another node may serve, and that node may lack some.
- */
-export function formOf(fence: Fence, session: Session | undefined, balanced: boolean, isPrimary: boolean): ReadForm {
-  const bounds = session?.guarantee === 'monotonic-reads'
-  if (balanced && (fence.kind === 'at' || bounds)) return 'checked'
-  if (fence.isLatest) return bounds ? 'bounded' : 'plain'
-
-  const lacksPosition = fence.kind === 'primary' && !session?.causal.needsOnlyFloor
-  if (session !== undefined && isPrimary && (lacksPosition || fence.kind === 'possibly-lost')) return 'settling'
-  return bounds ? 'bounded' : 'plain'
+/** How a read is sent unless its tracker needs a position too. */
+export function formOf(fence: Fence, node: Node): ReadForm {
+  return node.balanced && fence.kind === 'at' ? 'checked' : 'plain'
 }
 
 /**
@@ -66,48 +56,7 @@ export function covers(checked: Observation | undefined, fence: Fence, cluster?:
  * monotonic reads at once. It counts in a transaction, too. A split brain can make that timeline wrong. GTIDs name their
  * source UUID, so they need no such guess.
  */
-export function isOfUnknownTimeline<R>({ form }: SentRead, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
+export function isOfUnknownTimeline<R>(form: ReadForm, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
   if (form !== 'bounded' || answer.bound !== undefined) return false
   return node !== cluster.primary && cluster.writable && cluster.numbering === undefined
-}
-
-/** Facts about a read, noted when it was sent. The session and the node may have changed when the answer comes. */
-export interface SentRead {
-  readonly form: ReadForm
-  readonly fence: Fence
-  readonly doubts: number
-  /** The timeline that the node's log belongs to; `undefined` when it is not known. */
-  readonly timeline: string | undefined
-}
-
-/**
- * Updates the session after a read. For monotonic reads, the session remembers a position that includes what the read
- * has shown. If the primary has reported its position, the session knows again where all its writes are.
- */
-export function enterRead<R>(session: Session, { form, fence, doubts, timeline }: SentRead, answer: ReadAnswer<R>): void {
-  const monotonic = session.guarantee === 'monotonic-reads'
-  if (form === 'settling') {
-    const { captured } = answer
-    if (captured === undefined) return
-    session.settle(captured, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
-    if (monotonic) session.causal.saw(captured)
-  } else if (monotonic) {
-    // The read's rows have no known upper bound. So only the primary is certain not to show an older state next time.
-    if (answer.bound === undefined) session.causal.sawUnbounded(timeline)
-    else session.causal.saw(answer.bound)
-  }
-}
-
-/**
- * If a read is sent to `node` now, it is certain to show every write up to this position. `undefined`: nothing is
- * certain.
- *
- * - On a replica it is the applied position, because a replica makes a commit visible before it reports the commit as
- *   applied.
- * - On the primary it is only zero. There, a commit is in the log before readers can see it: it may still wait for
- *   its flush to disk, or for replicas.
- */
-export function readFloor(node: Node, cluster: Cluster): Position | undefined {
-  if (node === cluster.primary) return Position.zero
-  return node.balanced ? undefined : cluster.appliedOn(node)
 }

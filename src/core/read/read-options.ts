@@ -1,12 +1,13 @@
 /** What a caller can say about one read. */
 
 import type { OwnValue } from '../../modes/caches/own-values.ts'
-import type { Bookmark, Source } from '../../modes/order/bookmark.ts'
+import type { Bookmark } from '../../modes/order/bookmark.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { Node } from '../node/node.ts'
 import type { StatementKey } from '../node/read-times.ts'
+import type { Source } from '../node/source.ts'
 import type { ScopeId } from '../position/scope-id.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { ReadCost } from '../routing/read-cost.ts'

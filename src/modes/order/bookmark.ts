@@ -1,5 +1,6 @@
 /** What one caller has seen, and on which server. `commit-wait/callers.ts` has the rule that uses it. */
 import type { Node } from '../../core/node/node.ts'
+import type { Source } from '../../core/node/source.ts'
 import type { FencePosition } from '../../core/routing/fence.ts'
 import type { Requester } from '../../core/routing/walk.ts'
 import { FailedWaits } from '../sessions/session/failed-waits.ts'
@@ -10,12 +11,6 @@ import { FailedWaits } from '../sessions/session/failed-waits.ts'
  */
 export interface Ceiling {
   position?: (FencePosition & { readonly incarnation: string | undefined }) | undefined
-}
-
-/** A server whose state only moves forward. Without an `incarnation`, it cannot be recognised again. */
-export interface Source {
-  readonly node: Node
-  readonly incarnation: string | undefined
 }
 
 export interface Seen {
@@ -88,9 +83,4 @@ export class Bookmark {
 export function neededOn({ node, incarnation }: Source, seen: Seen | undefined): Ceiling | undefined {
   const isSame = incarnation !== undefined && node === seen?.source.node && incarnation === seen.source.incarnation
   return isSame ? seen.elsewhere : seen?.all
-}
-
-/** The server of a connection. Behind a balanced address, the connection's next statement may reach another one. */
-export function sourceOf(node: Node, connection: { readonly incarnation: string | undefined }): Source {
-  return { node, incarnation: node.balanced ? undefined : connection.incarnation }
 }

@@ -19,12 +19,13 @@
  * **Known limit.** A failover may lose what the caller has seen. For a replica that is ahead of the primary, see `latest/held-commits.ts`.
  */
 import type { Node } from '../../core/node/node.ts'
+import type { Source } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
 import { entriesOf, type Fence, type FencePosition, splitPosition } from '../../core/routing/fence.ts'
 import { replicaTarget } from '../../core/routing/single-replica.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { CommitWaitContext, PrimaryPositions } from '../commit-wait/context.ts'
-import { type Bookmark, type Ceiling, neededOn, type Seen, type Source } from './bookmark.ts'
+import { type Bookmark, type Ceiling, neededOn, type Seen } from './bookmark.ts'
 import { ReadPoolBookmarks } from './read-pool-bookmarks.ts'
 import { Spread } from './spread.ts'
 

@@ -5,7 +5,8 @@
  */
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
 import type { ReadScope } from '../../../core/execution/execution-context.ts'
-import { Bookmark, type Source, sourceOf } from '../../../modes/order/bookmark.ts'
+import { type Source, sourceOf } from '../../../core/node/source.ts'
+import { Bookmark } from '../../../modes/order/bookmark.ts'
 import { requestBookmarkOf, requestSourceOf } from '../../../modes/order/request-order.ts'
 import type { Context } from '../../backend/context.ts'
 import { STATUS } from '../../wire/index.ts'

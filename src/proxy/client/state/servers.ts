@@ -2,8 +2,8 @@
 
 import type { Use } from '../../../core/execution/in-flight.ts'
 import type { Node } from '../../../core/node/node.ts'
+import type { Source } from '../../../core/node/source.ts'
 import { untilAborted } from '../../../core/time/until-aborted.ts'
-import type { Source } from '../../../modes/order/bookmark.ts'
 import type { Context } from '../../backend/context.ts'
 import { incarnationOf, type SocketLease } from '../../backend/engine.ts'
 import type { ServerConnection } from '../../backend/server-connection.ts'

@@ -1,0 +1,164 @@
+/**
+ * Follows a read that depends on earlier statements. It keeps the read from showing an older state than its caller has seen, and
+ * tells the read's session what it has shown.
+ *
+ * A read can have two bookmarks: its caller's (`callers.ts`) and its HTTP request's (`request-order.ts`). They differ in when a
+ * wait is worthwhile, and only the request's yields when the primary is down. A transaction in the proxy can be bound by both.
+ */
+
+import type { Outcome } from '../../core/events/outcome.ts'
+import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { Node } from '../../core/node/node.ts'
+import { type Source, sourceOf } from '../../core/node/source.ts'
+import type { Attempt, Pass } from '../../core/read/attempt.ts'
+import { freshnessOf } from '../../core/read/freshness-of.ts'
+import type { ReadAnswer, ReadForm } from '../../core/read/read-form.ts'
+import { ladderFor, type ReadingParts, type WantedRead } from '../../core/read/read-request.ts'
+import type { ReadTracker } from '../../core/read/read-tracker.ts'
+import type { Fence } from '../../core/routing/fence.ts'
+import { reasonWithoutReplicas } from '../../core/routing/replicas-off.ts'
+import type { FenceChange, Restart, Walk } from '../../core/routing/walk.ts'
+import { untilAborted } from '../../core/time/until-aborted.ts'
+import { enterRead, type SentRead, sentRead } from '../sessions/fences/sent-read.ts'
+import type { CallerRead, Callers } from './callers.ts'
+import { beginRequestRead, type RequestRead } from './request-order.ts'
+
+type Parts<L extends Lease, N extends EngineNode<L>> = Pick<ReadingParts<L, N>, 'context' | 'latest'>
+
+/** `undefined`: the read depends on no earlier statement, and no later one depends on it. */
+export function trackerOf<L extends Lease, N extends EngineNode<L>>(
+  read: WantedRead,
+  parts: Parts<L, N>,
+): ReadTracker | undefined {
+  const { bookmark, lagCheckOf, side } = read.options
+  const hasCaller = (read.session ?? bookmark ?? lagCheckOf) !== undefined || side === 'replica'
+  return hasCaller || parts.context.useReplicas === false ? new TrackedRead(parts, read) : undefined
+}
+
+class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTracker {
+  readonly #parts: Parts<L, N>
+  readonly #read: WantedRead
+  readonly #callers: Callers
+  readonly #ofCaller: CallerRead | undefined
+  #ofRequest: RequestRead | undefined
+  /** For a session: the last time that the read was sent. */
+  #sent: SentRead | undefined
+  /** Set only for an accepted answer, since a cached value may follow a failed attempt. */
+  #seesAtLeast: SentRead['seesAtLeast']
+
+  constructor(parts: Parts<L, N>, read: WantedRead) {
+    const { session, options, needs } = read
+    const bookmark = options.bookmark ?? session?.bookmark
+    const isBound = needs.guarantee === 'commit-wait' || (needs.guarantee !== 'latest' && options.bookmark !== undefined)
+
+    this.#parts = parts
+    this.#read = read
+    this.#callers = parts.latest.callers
+    this.#ofCaller = bookmark && this.#callers.beginRead(bookmark, isBound && !needs.isOptOut)
+  }
+
+  get dropsFloorOnSilence(): boolean {
+    return this.#read.session?.causal.floors.leavesSilentPrimary === true
+  }
+
+  /** Makes the router prefer the servers that keep the order. */
+  begin(walk: Walk): void {
+    const { request } = walk
+    if (this.#ofCaller !== undefined) this.#callers.prepare(this.#ofCaller, request.fence)
+    this.#ofRequest = beginRequestRead(this.#read, this.#parts)
+    request.order = this.#ofRequest
+    request.prefers = this.#ofRequest?.prefers ?? this.#ofCaller?.bookmark
+
+    const regionWait = this.#read.session?.served.takeRegionWait()
+    if (regionWait !== undefined) Object.assign(walk, regionWait)
+    if (this.#parts.context.useReplicas === false) this.#predict(walk)
+  }
+
+  /** A request's read must not queue for a replica that it cannot use. */
+  beforeConnect({ walk, stop: { rung, to }, connection }: Attempt<Lease>): Restart | undefined {
+    const applies = this.#ofRequest !== undefined && rung.fenced && to.kind === 'node' && connection === undefined
+    return applies ? this.#checkRequest(walk, sourceOf(to, to)) : undefined
+  }
+
+  /** The caller's parallel reads then choose the same replica. */
+  connecting(node: Node): void {
+    if (this.#ofCaller !== undefined && node.role === 'replica') this.#ofCaller.bookmark.replica = node
+  }
+
+  beforeSend({ walk, stop }: Attempt<Lease>, source: Source): Restart | undefined {
+    if (!stop.rung.fenced) return undefined
+
+    const ofCaller = this.#ofCaller
+    if (ofCaller === undefined || this.#callers.allows(ofCaller, source)) return this.#checkRequest(walk, source)
+    return () => this.#raiseForCaller(walk, ofCaller, source)
+  }
+
+  sending(node: Node, fence: Fence): ReadForm | undefined {
+    const { session } = this.#read
+    const { cluster, clock } = this.#parts.context
+    this.#sent = session && sentRead(session, node, fence, cluster, clock.now())
+    return this.#sent?.form
+  }
+
+  follow<T>(source: Source, answer: Promise<T>): Promise<T> {
+    return this.#callers.stream(this.#ofCaller?.bookmark, source, this.#ofRequest?.stream(source, answer) ?? answer)
+  }
+
+  accepted(walk: Walk, { node, lease, source }: Pass<Lease>, answer: ReadAnswer<unknown>): void {
+    const { session, isTransaction } = this.#read
+    const sent = this.#sent
+    this.#seesAtLeast = sent?.seesAtLeast
+    this.#ofRequest?.saw(source)
+
+    // The connection decides, because a replica may have been promoted after it took the read's snapshot.
+    const isFromPrimary = lease.writes !== undefined && !node.balanced
+    if (isFromPrimary) walk.restoreFloor()
+
+    // A transaction notes its own statements for the caller and the session.
+    if (isTransaction) return
+    if (this.#ofCaller !== undefined) this.#callers.saw(this.#ofCaller.bookmark, source)
+    if (session === undefined || sent === undefined) return
+    enterRead(session, sent, answer)
+    session.served.readFrom(sent.seesAtLeast, sent.staleMs)
+  }
+
+  served({ request }: Walk, outcome: Outcome): void {
+    const { session, needs } = this.#read
+    if (session === undefined) return
+
+    session.lastOutcome = outcome
+    session.served.degradeTo(freshnessOf(outcome, needs, request.fence, this.#seesAtLeast))
+  }
+
+  /** In a dry run: notes whether a replica would have served, given the read's fence and its request's earlier reads. */
+  #predict(walk: Walk): void {
+    const { context } = this.#parts
+    const withReplicas = { ...walk.request, ladder: ladderFor(this.#read, context, true) }
+    const reason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs, context.sampledLag?.())
+    walk.primaryReason = this.#ofRequest?.predict(reason) ?? reason
+  }
+
+  #checkRequest(walk: Walk, source: Source): Restart | undefined {
+    const ofRequest = this.#ofRequest
+    if (ofRequest === undefined || ofRequest.allows(source, walk.request.raise)) return undefined
+    return () => ofRequest.raise(walk, source)
+  }
+
+  async #raiseForCaller(walk: Walk, ofCaller: CallerRead, source: Source): Promise<FenceChange> {
+    const { session, options } = this.#read
+    const { context, latest } = this.#parts
+    const { fence, ladder, signal } = walk.request
+
+    // The read will most likely run on this replica, so it counts towards its load during the wait.
+    source.node.load.noteWorkStarted()
+    try {
+      const startedAt = context.clock.now()
+      const raised = await this.#callers.raise(ofCaller, source, fence, signal)
+      walk.waitedMs += context.clock.now() - startedAt
+
+      return { fence: raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, ladder)), signal)) }
+    } finally {
+      source.node.load.noteWorkEnded()
+    }
+  }
+}
