@@ -20,8 +20,8 @@ export const INTERRUPTION_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'cursor-aborts-nothing',
-      "return await this.#fail(text ?? '', NO_OPTIONS, error)",
-      'throw error',
+      ".catch(error => this.#fail(text ?? '', NO_OPTIONS, error))",
+      '',
       cancelled('aborts it if it is a cursor'),
     ],
   ]),

@@ -97,7 +97,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       rule("the replica pool never weakens a hint, background work or a login store's write-back"),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/pool/checkout.ts', [
+  ...mutantsOf('src/engines/sql/pool/client-rules.ts', [
     [
       'read-pool-client-writes',
       'if (refusal !== undefined) throw refusal',

@@ -70,7 +70,7 @@ export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
       unit('in-transaction', "a write with the transaction's policy again runs"),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/pool/checkout.ts', [
+  ...mutantsOf('src/engines/sql/pool/client-rules.ts', [
     [
       'options-stay-on-client',
       'this.#begunIn = call',

@@ -1,5 +1,5 @@
 /** What a checked-out client needs from its pool, and what it tells the pool. */
-import type { SqlCheckoutOptions } from '../../sql/pool/checkout.ts'
+import type { SqlCheckoutOptions } from '../../sql/pool/checkout-options.ts'
 import type { Connection, Driver } from '../driver/driver.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
 import type { Statements } from '../send/statements.ts'

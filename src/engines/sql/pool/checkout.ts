@@ -24,30 +24,25 @@
  * Two short states can come before `Pinned`, so that it has no exceptions. `Untouched` survives a failover, and `Provisional`
  * has a transaction that may not need the primary after all.
  *
- * A client that has only left state passes its connection to its caller's next client (`../state/left-states.ts`).
+ * A client that has only left state passes its connection to its caller's next client (`left-state.ts`).
  */
 
 import type { Scope } from '../../../core/execution/execution-context.ts'
-import type { Share } from '../../../core/fairness/pool-shares.ts'
 import { COMMITTED } from '../../../core/routing/write-policy.ts'
 import { untilAborted } from '../../../core/time/until-aborted.ts'
 import type { KeptValue } from '../../../modes/caches/session-cache.ts'
-import { Bookmark } from '../../../modes/order/bookmark.ts'
-import { orderBookmarkOf } from '../../../modes/order/request-order.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { asPoolWork, isListener } from '../connections/repeated-set-up.ts'
-import { optionsInTransaction } from '../options/in-transaction.ts'
 import { needsEntry, withEntry } from '../options/logged-options.ts'
-import { callFor, type OptionsCall } from '../options/options-call.ts'
-import { withSide } from '../options/pool-options.ts'
-import { NO_OPTIONS, type PoolSide, type StatementOptions } from '../options/query-options.ts'
-import { refusalOf } from '../send/refusals.ts'
+import { NO_OPTIONS, type StatementOptions } from '../options/query-options.ts'
 import type { SqlStatements } from '../send/statements.ts'
 import { CheckoutState } from '../state/checkout-state.ts'
-import type { Repeated } from '../state/left-states.ts'
 import { runsAnywhere, type SqlStatement } from '../statement/classified.ts'
 import type { Input, SqlTypes, Values } from '../statement/sql-types.ts'
 import type { TransactionModes } from '../statement/transaction-modes.ts'
+import type { SqlCheckoutOptions } from './checkout-options.ts'
+import { ClientBookmarks } from './client-bookmarks.ts'
+import { ClientRules } from './client-rules.ts'
 import type { Client, ClientState, HoldOptions, Running } from './client-states/client-state.ts'
 import { OnReplica } from './client-states/on-replica.ts'
 import { Pinned } from './client-states/pinned.ts'
@@ -57,33 +52,9 @@ import { Unconnected } from './client-states/unconnected.ts'
 import { Untouched } from './client-states/untouched.ts'
 import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.ts'
 import { keepsSnapshot, mustStayMovable } from './keep-movable.ts'
+import { runWithLeftState, streamWithLeftState } from './left-state.ts'
 import type { PlainTransaction } from './plain-transaction.ts'
 import { StatementQueue } from './statement-queue.ts'
-
-export interface SqlCheckoutOptions<T extends SqlTypes> {
-  readonly statements: SqlStatements<T>
-  /**
-   * Returns the session that the next statement belongs to. Without a session, returns where the statement runs: on
-   * the `primary`, or on any replica (`eventual`). Called for every statement, with its `text`. Then it may throw, to
-   * refuse the statement.
-   */
-  readonly scope: (text?: string) => Scope
-  /** @internal Default `write`. */
-  readonly share?: Share | undefined
-  /** @internal Set for a client of one of the two pools. */
-  readonly side?: PoolSide | undefined
-  /** @internal Whether the client is for one statement that releases its caller's lock: see `Left.isFor`. Default false. */
-  readonly isForUnlock?: boolean
-  /** @internal Whether the client is Tidemark's own, so that it neither continues nor leaves state. Default false. */
-  readonly hasNoCaller?: boolean
-  /** Called when all statements so far have ended. */
-  readonly onDrain?: () => void
-  /**
-   * Called when the client has failed to get a connection. A plain pool would have failed at the checkout, so the caller
-   * may never release this client: Drizzle does not after a failed BEGIN. It must block no other caller from then on.
-   */
-  readonly onConnectFailed?: (() => void) | undefined
-}
 
 const NOTHING: readonly string[] = []
 
@@ -94,24 +65,21 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   heldConnection: C | undefined
   readonly statements: SqlStatements<T>
   readonly queue: StatementQueue
-  protected readonly own: CheckoutState<T>
-  readonly #options: SqlCheckoutOptions<T>
-  /** What the client has seen with commit wait. After a statement of a session, it is that session's. */
-  #bookmark: Bookmark | undefined
-  /** For a client of the read pool: where its last statement was noted. */
-  #ofReadPool: Bookmark | undefined
+  readonly own: CheckoutState<T>
+  readonly options: SqlCheckoutOptions<T>
+  readonly #bookmarks: ClientBookmarks<T>
+  readonly #rules: ClientRules<T>
   /** `discarded`: it was released with an error, so its running statements may fail. */
   #release: 'released' | 'discarded' | undefined
   /** The error with which {@link holdConnection} has last failed. */
   #connectError: unknown
-  /** The call of `db.withOptions()` that has begun the open transaction. */
-  #begunIn: OptionsCall | undefined
-  #hasTemporaryTable = false
   /** After this call, `close()` does not wait for the client, because it is released or may never be. */
   protected readonly stopCounting: () => void
 
   constructor(options: SqlCheckoutOptions<T>) {
-    this.#options = options
+    this.options = options
+    this.#bookmarks = new ClientBookmarks(options)
+    this.#rules = new ClientRules(options)
     this.statements = options.statements
     const caller = options.hasNoCaller ? undefined : this.statements.left.callers.current(options.scope(), options.share)
     this.own = new CheckoutState(this.statements, caller, options.isForUnlock === true)
@@ -194,7 +162,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
    * wait holds the later statements, too.
    */
   async run(input: Input<T>, values?: Values<T>, options = NO_OPTIONS): Promise<T['result']> {
-    const entry = needsEntry(options) && this.statements.beginEntry(this.#options.scope(), this.statements.textOf(input))
+    const entry = needsEntry(options) && this.statements.beginEntry(this.options.scope(), this.statements.textOf(input))
     if (entry) return await entry.endAfter(this.run(input, values, withEntry(options, entry)))
 
     let done: StatementResult<T['result']>
@@ -264,7 +232,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** See {@link SqlCheckoutOptions.onConnectFailed}. */
   connectFailed(): void {
     this.stopCounting()
-    this.#options.onConnectFailed?.()
+    this.options.onConnectFailed?.()
   }
 
   /** Whether the rule of `keep-movable.ts` keeps the read-only transaction that `begin` opens off the replicas. */
@@ -279,18 +247,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** With commit wait, a client's reads never go backwards, whichever sessions they belong to. */
   withBookmark<O extends StatementOptions>(scope: Scope, options: O): O {
-    const session = sessionOf(scope)
-    if (options.side === 'replica') this.#keepOrderOfReadPool(scope)
-
-    const hasCommitWait = (session?.guarantee ?? scope) === 'commit-wait'
-    const isJobWithCommitWait = scope === 'latest' && this.statements.executor.commitWait !== undefined
-    if (!(hasCommitWait || isJobWithCommitWait) || this.isOnPrimary) return options
-
-    const bookmark = session?.bookmark ?? this.#bookmark ?? new Bookmark()
-    if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
-    this.#bookmark = bookmark
-    if (this.heldConnection !== undefined) this.heldConnection.transaction.bookmark = bookmark
-    return { ...options, bookmark }
+    return this.#bookmarks.addTo(scope, options, this.heldConnection)
   }
 
   /** Runs a statement of a client without a connection, if it needs none for good. `undefined`: it needs one. */
@@ -353,15 +310,15 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   }
 
   /** Runs the statement at the head of the client's queue. It may also throw. `isRetry`: see {@link beginAgain}. */
-  protected runNow(input: Input<T>, values: Values<T>, own: StatementOptions, isRetry = false): Running<T> {
+  runNow(input: Input<T>, values: Values<T>, own: StatementOptions, isRetry = false): Running<T> {
     const text = this.statements.textOf(input)
-    const scope = this.#options.scope(text)
-    const options = withSide(this.#options, scope, this.#optionsFor(scope, text, own))
+    const scope = this.options.scope(text)
+    const options = this.#rules.optionsFor(scope, text, own, this.heldConnection)
 
     const classifyAndRun = () => {
       this.queue.throwIfAborted()
       const classified = this.statements.classify(text, options, this.heldConnection?.transaction.kept)
-      this.#refuseWrite(classified, text)
+      this.#rules.refuseWrite(classified, text)
       return this.state.run({ input, values, classified, scope, options, isRetry })
     }
 
@@ -371,7 +328,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
   protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
-    const scope = this.#options.scope(text)
+    const scope = this.options.scope(text)
     const entry = needsEntry(NO_OPTIONS) ? this.statements.beginEntry(scope, text) : undefined
     if (entry === undefined) return await this.#stream(scope, text, NO_OPTIONS, work)
 
@@ -382,79 +339,35 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return await entry.endAfter(this.#stream(scope, text, withEntry(NO_OPTIONS, entry), work).then(noteFailure))
   }
 
-  async #stream(scope: Scope, text: string | undefined, own: StatementOptions, work: StreamWork<T, C>): Promise<unknown> {
-    try {
-      const continuing = this.#continue()
-      if (continuing !== undefined) await continuing
-      const change = this.own.isSettled ? undefined : this.own.before(text, undefined, this.inTransaction)
-
-      const options = withSide(this.#options, scope, this.#optionsFor(scope, text, own))
+  #stream(scope: Scope, text: string | undefined, own: StatementOptions, work: StreamWork<T, C>): Promise<unknown> {
+    const run = async () => {
+      const options = this.#rules.optionsFor(scope, text, own, this.heldConnection)
       const ready = this.#whenReady(scope, text, options)
       if (ready !== undefined) await ready
-      this.#refuseWrite(this.statements.classify(text), text)
-      const error = await runStream(this, { scope, text, options }, work)
-
-      if (change === undefined || text === undefined || error !== undefined) this.own.noteUse(change?.makes)
-      else await this.own.after({ text, values: undefined }, change, undefined, this.heldConnection?.lease)
-      return error
-    } catch (error) {
-      return await this.#fail(text ?? '', NO_OPTIONS, error)
+      this.#rules.refuseWrite(this.statements.classify(text), text)
+      return await runStream(this, { scope, text, options }, work)
     }
+    return streamWithLeftState(this, text, run).catch(error => this.#fail(text ?? '', NO_OPTIONS, error))
   }
 
   #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
     const fail = (error: unknown) => this.#fail(input, options, error)
     try {
-      if (this.own.isSettled) return this.runNow(input, values, options).catch(fail)
-
-      const running = this.#continue()?.then(() => this.#runNoting(input, values, options))
-      return (running ?? this.#runNoting(input, values, options)).catch(fail)
+      const running = this.own.isSettled ? this.runNow(input, values, options) : runWithLeftState(this, input, values, options)
+      return running.catch(fail)
     } catch (error) {
       return fail(error)
     }
   }
 
-  /** Runs a statement of a client whose state may stay with its caller. */
-  #runNoting(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
-    const text = this.statements.textOf(input)
-    const change = this.own.before(text, values, this.inTransaction)
-    if (change === undefined || text === undefined) return this.runNow(input, values, options)
-
-    if (this.own.unlocksElsewhere({ text, values }, change)) {
-      const { share, side } = this.#options
-      const scope = this.#options.scope(text)
-      return this.statements.runOnClient(scope, input, values, { ...options, share, side }, true).then(result => ({ result }))
-    }
-
-    return this.runNow(input, values, options).then(done => {
-      const lookingUp = this.own.after({ text, values }, change, done.result, this.heldConnection?.lease)
-      return lookingUp?.then(() => done) ?? done
-    })
-  }
-
   /** Takes over the connection with the state that the caller has left. Returns whether there is one. */
-  protected continueOnConnection(): boolean {
+  continueOnConnection(): boolean {
     const connection = this.own.takeConnection() as C | undefined
     if (connection === undefined) return false
 
     connection.announceNextUser()
     void this.#keep(connection, new Pinned(this, connection))
     return true
-  }
-
-  /** Takes over all state that the caller has left. Returns a promise if statements must make a part of it again. */
-  #continue(): Promise<void> | undefined {
-    this.continueOnConnection()
-    const repeated = this.own.takeRepeated()
-    return repeated === undefined ? undefined : this.#repeat(repeated)
-  }
-
-  /** A transaction begins on the primary now, because only a connection to the primary can pass to the next client. */
-  async #repeat(statements: readonly Repeated[]): Promise<void> {
-    for (const { text, values } of statements) {
-      const begins = this.#factsOf(text).kind === 'begin'
-      await this.runNow(text, values as Values<T>, begins ? { on: 'primary' } : NO_OPTIONS)
-    }
   }
 
   /**
@@ -480,40 +393,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (transactionAfter === 'open') return true
     // On a server, a cancel request ends only one statement, but it never finds a SET waiting.
     return this.queue.isCancelled ? kind === 'session' || leavesState : error === this.#connectError
-  }
-
-  /** Adds the options of `db.withOptions()`. Call it at the statement's turn, which runs in the async context of its caller. */
-  #optionsFor(scope: Scope, text: string | undefined, own: StatementOptions): StatementOptions {
-    const call = callFor(scope)
-    if (call === undefined && this.#begunIn === undefined) return own
-
-    if (!this.inTransaction) {
-      this.#begunIn = call
-      return call?.addTo(own) ?? own
-    }
-
-    const { kind } = this.statements.classify(text).statement
-    const routed = this.#connection.transaction.reads.outcome
-    return optionsInTransaction(own, { kind, call, begunIn: this.#begunIn, routed }, this.statements.executor.log)
-  }
-
-  /** A MySQL replica lets a client fill its own temporary tables, and the text does not tell those from other tables. */
-  #refuseWrite(classified: T['classified'], text: string | undefined): void {
-    const refusal = this.#hasTemporaryTable ? undefined : refusalOf(classified, text, this.#options)
-    if (refusal !== undefined) throw refusal
-
-    this.#hasTemporaryTable ||= classified.statement.hasTemporaryDdl === true
-  }
-
-  /** A client that outlives a request, or passes from one session to another, takes along what it has seen. */
-  #keepOrderOfReadPool(scope: Scope): void {
-    const guarantee = typeof scope === 'object' ? undefined : scope
-    const facts = { side: 'replica', share: this.#options.share, guarantee } as const
-    const bookmark = orderBookmarkOf(sessionOf(scope), facts, this.statements.executor.callers)
-    if (bookmark === undefined || bookmark === this.#ofReadPool) return
-
-    if (this.#ofReadPool !== undefined) bookmark.include(this.#ofReadPool)
-    this.#ofReadPool = bookmark
   }
 
   #finishRelease(): void {

@@ -4,8 +4,10 @@ import type { PrimaryNeed } from '../../../../core/execution/failover-wait.ts'
 import type { ScopeId } from '../../../../core/position/scope-id.ts'
 import type { StatementOptions } from '../../options/query-options.ts'
 import type { SqlStatements } from '../../send/statements.ts'
-import type { SqlTypes } from '../../statement/sql-types.ts'
+import type { CheckoutState } from '../../state/checkout-state.ts'
+import type { Input, SqlTypes, Values } from '../../statement/sql-types.ts'
 import type { TransactionModes } from '../../statement/transaction-modes.ts'
+import type { SqlCheckoutOptions } from '../checkout-options.ts'
 import type { ClientStatement, SqlHeldConnection, StatementResult } from '../held-connection.ts'
 import type { PlainTransaction } from '../plain-transaction.ts'
 import type { StatementQueue } from '../statement-queue.ts'
@@ -43,24 +45,29 @@ export interface ClientState<T extends SqlTypes> {
   pin?(): void
 }
 
-/** The members of `SqlCheckout` that its states use. They are documented there. */
+/** The members of `SqlCheckout` that its states and other parts use. They are documented there. */
 export interface Client<T extends SqlTypes, C extends SqlHeldConnection<T> = SqlHeldConnection<T>> {
   state: ClientState<T>
   readonly statements: SqlStatements<T>
+  readonly options: SqlCheckoutOptions<T>
   readonly queue: StatementQueue
+  readonly own: CheckoutState<T>
   readonly heldConnection: C | undefined
+  readonly inTransaction: boolean
   readonly isClosed: boolean
   readonly isDiscarded: boolean
 
   connectFor(scope: Scope, options: HoldOptions): Promise<C>
   holdConnection(scope: Scope, options?: HoldOptions, plain?: PlainTransaction<T>): Promise<C>
   moveTo(primary: C, plain: PlainTransaction<T> | undefined): Promise<void> | undefined
+  continueOnConnection(): boolean
   releaseConnection(): void
   connectFailed(): void
   reportLoss(error: unknown): void
 
   needsPrimaryForSnapshot(begin: ClientStatement<T>, modes?: TransactionModes): boolean
   withBookmark<O extends StatementOptions>(scope: Scope, options: O): O
+  runNow(input: Input<T>, values: Values<T>, own: StatementOptions): Running<T>
   runWithoutConnection(statement: ClientStatement<T>): Promise<T['result']> | undefined
   readPinned(statement: ClientStatement<T>): Promise<T['result']>
   beginAgain(statement: ClientStatement<T>, error: unknown): Running<T>
