@@ -1,10 +1,10 @@
-// A photo app with Express and Drizzle. The author sees a new photo at once. Replicas serve all other users.
+// A photo app with Express and Drizzle. Everybody sees a new photo at once, and replicas serve once they have it.
 import type { AddressInfo } from 'node:net'
 import { desc, eq } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { integer, pgTable, text } from 'drizzle-orm/pg-core'
 import express, { type Request } from 'express'
-import { notReadyHandler, readYourWrites } from 'tidemark/express'
+import { readYourWrites } from 'tidemark/express'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
 
 const photos = pgTable('photos', {
@@ -14,12 +14,13 @@ const photos = pgTable('photos', {
 })
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
+  const db = await tidemark(config)
   const orm = drizzle({ client: db.pool })
 
   const app = express()
   app.use(express.urlencoded())
-  app.use(readYourWrites(db, { user: userOf }))
+  // The default guarantee needs no middleware.
+  if (config.guarantee !== undefined) app.use(readYourWrites(db, { user: userOf }))
 
   app.post('/photos', async (req, res) => {
     await orm.insert(photos).values({ author: userOf(req), caption: req.body.caption })
@@ -32,7 +33,6 @@ export async function createApp(config: TidemarkConfig, port = 0) {
   app.get('/feed', async (_req, res) => {
     res.json(await orm.select().from(photos).orderBy(desc(photos.id)).limit(20))
   })
-  app.use(notReadyHandler)
 
   const server = app.listen(port)
   await new Promise((resolve, reject) => server.once('listening', resolve).once('error', reject))
@@ -52,6 +52,8 @@ function userOf(req: Request): string {
 
 if (process.argv[1] === import.meta.filename) {
   const { PRIMARY_URL, REPLICA_URL, TIDEMARK_SECRET } = process.env
-  const app = await createApp({ primary: PRIMARY_URL!, replicas: [REPLICA_URL!], secret: TIDEMARK_SECRET }, 3000)
+  const servers = { primary: PRIMARY_URL!, replicas: REPLICA_URL }
+  const withSessions = { ...servers, guarantee: 'read-your-writes', secret: TIDEMARK_SECRET } as const
+  const app = await createApp(process.argv.includes('--sessions') ? withSessions : servers, 3000)
   console.log(`Listening on ${app.url}`)
 }

@@ -1,4 +1,4 @@
-// A photo app with Fastify and Kysely. The author sees a new photo at once. Replicas serve all other users.
+// A photo app with Fastify and Kysely. Everybody sees a new photo at once, and replicas serve once they have it.
 import fastify, { type FastifyRequest } from 'fastify'
 import { type Generated, Kysely, PostgresDialect } from 'kysely'
 import { readYourWrites } from 'tidemark/fastify'
@@ -9,14 +9,15 @@ interface Database {
 }
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
+  const db = await tidemark(config)
   const kysely = new Kysely<Database>({ dialect: new PostgresDialect({ pool: db.pool }) })
 
   const app = fastify()
   app.addContentTypeParser('application/x-www-form-urlencoded', { parseAs: 'string' }, (_request, body, done) => {
     done(null, Object.fromEntries(new URLSearchParams(String(body))))
   })
-  app.register(readYourWrites(db, { user: userOf }))
+  // The default guarantee needs no middleware.
+  if (config.guarantee !== undefined) app.register(readYourWrites(db, { user: userOf }))
 
   app.post<{ Body: { caption: string } }>('/photos', async (request, reply) => {
     const photo = { author: userOf(request), caption: request.body.caption }
@@ -43,6 +44,8 @@ function userOf(request: FastifyRequest): string {
 
 if (process.argv[1] === import.meta.filename) {
   const { PRIMARY_URL, REPLICA_URL, TIDEMARK_SECRET } = process.env
-  const app = await createApp({ primary: PRIMARY_URL!, replicas: [REPLICA_URL!], secret: TIDEMARK_SECRET }, 3000)
+  const servers = { primary: PRIMARY_URL!, replicas: REPLICA_URL }
+  const withSessions = { ...servers, guarantee: 'read-your-writes', secret: TIDEMARK_SECRET } as const
+  const app = await createApp(process.argv.includes('--sessions') ? withSessions : servers, 3000)
   console.log(`Listening on ${app.url}`)
 }

@@ -1,4 +1,4 @@
-// A photo app with Hono and plain SQL. The author sees a new photo at once. Replicas serve all other users.
+// A photo app with Hono and plain SQL. Everybody sees a new photo at once, and replicas serve once they have it.
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { serve } from '@hono/node-server'
@@ -7,10 +7,11 @@ import { readYourWrites } from 'tidemark/hono'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
+  const db = await tidemark(config)
 
   const app = new Hono()
-  app.use(readYourWrites(db, { user: userOf }))
+  // The default guarantee needs no middleware.
+  if (config.guarantee !== undefined) app.use(readYourWrites(db, { user: userOf }))
 
   app.post('/photos', async c => {
     const { caption } = await c.req.parseBody()
@@ -45,6 +46,8 @@ function userOf(c: Context): string {
 
 if (process.argv[1] === import.meta.filename) {
   const { PRIMARY_URL, REPLICA_URL, TIDEMARK_SECRET } = process.env
-  const app = await createApp({ primary: PRIMARY_URL!, replicas: [REPLICA_URL!], secret: TIDEMARK_SECRET }, 3000)
+  const servers = { primary: PRIMARY_URL!, replicas: REPLICA_URL }
+  const withSessions = { ...servers, guarantee: 'read-your-writes', secret: TIDEMARK_SECRET } as const
+  const app = await createApp(process.argv.includes('--sessions') ? withSessions : servers, 3000)
   console.log(`Listening on ${app.url}`)
 }

@@ -1,4 +1,4 @@
-// A photo app with node:http and TypeORM. The author sees a new photo at once. Replicas serve all other users.
+// A photo app with node:http and TypeORM. Everybody sees a new photo at once, and replicas serve once they have it.
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -22,7 +22,7 @@ const PhotoEntity = new EntitySchema<Photo>({
 
 export async function createApp({ primary, ...options }: TidemarkConfig & { primary: string }, port = 0) {
   const orm = new DataSource({ type: 'postgres', url: primary, entities: [PhotoEntity] })
-  const db = await attach(orm, { ...options, guarantee: 'read-your-writes' })
+  const db = await attach(orm, options)
   await orm.initialize()
   const photos = orm.getRepository(PhotoEntity)
   const newestFirst = { order: { id: 'desc' }, take: 20 } as const
@@ -41,7 +41,7 @@ export async function createApp({ primary, ...options }: TidemarkConfig & { prim
     },
   }
 
-  const listener = readYourWrites(db, { user: userOf })(async (req, res) => {
+  async function handle(req: IncomingMessage, res: ServerResponse): Promise<void> {
     try {
       const route = routes[`${req.method} ${req.url}`]
       if (route === undefined) res.writeHead(404).end()
@@ -51,7 +51,10 @@ export async function createApp({ primary, ...options }: TidemarkConfig & { prim
       if (res.headersSent) res.destroy()
       else res.writeHead(500).end()
     }
-  })
+  }
+
+  // The default guarantee needs no middleware.
+  const listener = options.guarantee === undefined ? handle : readYourWrites(db, { user: userOf })(handle)
   const server = createServer(listener).listen(port)
   await once(server, 'listening')
   return {
@@ -76,6 +79,8 @@ function sendJson(res: ServerResponse, body: unknown): void {
 
 if (process.argv[1] === import.meta.filename) {
   const { PRIMARY_URL, REPLICA_URL, TIDEMARK_SECRET } = process.env
-  const app = await createApp({ primary: PRIMARY_URL!, replicas: [REPLICA_URL!], secret: TIDEMARK_SECRET }, 3000)
+  const servers = { primary: PRIMARY_URL!, replicas: REPLICA_URL }
+  const withSessions = { ...servers, guarantee: 'read-your-writes', secret: TIDEMARK_SECRET } as const
+  const app = await createApp(process.argv.includes('--sessions') ? withSessions : servers, 3000)
   console.log(`Listening on ${app.url}`)
 }

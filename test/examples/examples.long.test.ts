@@ -1,6 +1,6 @@
 /** Runs every example on real servers. One replica is a little behind, and one never catches up. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import * as commitWait from '../../examples/commit-wait.ts'
 import * as expressDrizzle from '../../examples/express-drizzle.ts'
 import * as fastifyKysely from '../../examples/fastify-kysely.ts'
@@ -55,14 +55,31 @@ describe.each(
     'node-typeorm': nodeTypeorm,
   }),
 )('%s', (name, example) => {
-  let app: Awaited<ReturnType<typeof example.createApp>>
+  // An ORM takes its primary as a plain URL.
+  const start = (options: object) => example.createApp({ ...config, primary: cluster.url('primary'), ...options })
+
+  let app: Awaited<ReturnType<typeof start>>
   beforeAll(async () => {
-    // An ORM takes its primary as a plain URL.
-    app = await example.createApp({ ...config, primary: cluster.url('primary') })
+    app = await start({ guarantee: 'read-your-writes' })
   })
   afterAll(() => app?.close())
 
-  test('an author sees each photo on the page that the post redirects to', async () => {
+  test('by default, a visitor sees a photo that the replicas lack, and a replica serves once it has the photo', async () => {
+    const { url, close } = await start({ secret: undefined })
+    onTestFinished(close)
+    const feed = () => new Browser(url).get('/feed')
+    await cluster.pause('replica-1')
+    onTestFinished(() => cluster.resume('replica-1'))
+
+    const caption = `${name} by default`
+    await new Browser(url, { 'x-user': 'ada' }).post('/photos', { caption })
+    expect(await feed()).toContainEqual(expect.objectContaining({ caption }))
+
+    await cluster.resume('replica-1')
+    await expect.poll(() => nodesServing(async () => void (await feed()))).toContain('replica-1')
+  })
+
+  test('with sessions, an author sees each photo on the page that the post redirects to', async () => {
     const author = new Browser(app.url, { 'x-user': name })
     const missed: string[] = []
     for (let round = 1; round <= ROUNDS; round++) {
@@ -78,7 +95,7 @@ describe.each(
     expect(row, 'a replica would have missed them all').toEqual({ photos: 0 })
   })
 
-  test('replicas serve the feed to everybody else', async () => {
+  test('with sessions, replicas serve the feed to everybody else', async () => {
     const visitor = new Browser(app.url)
     const nodes = await nodesServing(async () => {
       for (let round = 1; round <= ROUNDS; round++) expect(await visitor.get('/feed')).not.toEqual([])
