@@ -1,4 +1,4 @@
-// Writes the figures and charts of bench/README.md, docs/performance.md and the README, from the results in docs/data.
+// Writes the figures and charts of bench/README.md and docs/performance.md, from the results in docs/data.
 // `npm run build:bench && node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- unleash --rounds 2 --json > docs/data/unleash.json
@@ -14,8 +14,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { isPublishable } from '../.tmp/bench/unleash/cost/result.js'
-import { costs, tables as costTables, isCurrent, savingSentence } from '../.tmp/bench/unleash/cost/tables.js'
-import { defaultSentence, defaultTable } from '../.tmp/bench/unleash/default-summary.js'
+import { costs, tables as costTables, isCurrent } from '../.tmp/bench/unleash/cost/tables.js'
+import { defaultTable } from '../.tmp/bench/unleash/default-summary.js'
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
 import { savingRange, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
@@ -83,7 +83,5 @@ for (const [name, format] of Object.entries(TABLES)) {
 for (const [name, format] of Object.entries(SUMMARIES)) fill('performance.md', name, format(resultOf(name)))
 fill('performance.md', 'unleash-default', defaultTable(resultOf('unleash')))
 fill('performance.md', 'sources', sources(Object.keys(SUMMARIES).map(name => ({ name, ...resultOf(name).machine }))))
-fill('../README.md', 'default-saving', defaultSentence(resultOf('unleash')))
-fill('../README.md', 'saving', savingSentence(resultOf('unleash-cost')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))

@@ -1,8 +1,7 @@
-/** Formats the default's rows of a result of `unleash`, for the README and docs/performance.md. */
+/** Formats the default's rows of a result of `unleash`, for docs/performance.md. */
 import { percent, table } from '../markdown.mjs'
 import { median } from '../measure.mjs'
 import { lagOf } from '../relief/tables.mjs'
-import { isSaturated } from '../saturation.mjs'
 import { DEFAULT, PLAIN } from './modes.ts'
 import { currentRows, LAGS_MS, PHASES, type Phase, type Result, type Row, type Sample } from './result.ts'
 import { COLUMNS, roundsOf } from './tables.ts'
@@ -13,21 +12,6 @@ function defaultRow(result: Result, phase: Phase): Row {
   const row = currentRows(result, phase).find(({ mode }) => mode === DEFAULT)
   if (row === undefined) throw new Error(`the result lacks the row '${DEFAULT}'. Run unleash with --only default`)
   return row
-}
-
-/** The README's sentence. It also gives the spike, where the default saves nothing, and admits a missed write. */
-export function defaultSentence(result: Result): string {
-  const cpuAt = (phase: Phase) => defaultRow(result, phase).primary.median
-  const savingAt = (phase: Phase) => `by ${percent(1 - cpuAt(phase))} at ${lagOf(LAGS_MS[phase])}`
-  const run = `${roundsOf(result.rounds)}${isSaturated(samplesOf(result)) ? ' on a saturated machine' : ''}`
-  const missed = PHASES.reduce((sum, phase) => sum + defaultRow(result, phase).missed, 0)
-  const writes = missed === 0 ? '' : ` Users missed ${missed} of their own writes.`
-
-  return [
-    'In [our benchmark](docs/performance.md#the-default) of Unleash, an open source feature flag server, the default guarantee with one replica',
-    `**cut the primary's CPU ${savingAt('minimal')}, and ${savingAt('low')}** (${run}).`,
-    `At ${lagOf(LAGS_MS.spike)}, the primary used ${percent(cpuAt('spike'))} of the CPU that it needs without Tidemark.${writes}`,
-  ].join('\n')
 }
 
 /** One row per lag, and how the figures were measured. */

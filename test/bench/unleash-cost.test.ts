@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { mainThreadOf, primaryShareOf } from '../../bench/unleash/cost/figures.ts'
 import { isPublishable, MIN_ROUNDS, type Result, type Series, type Turn } from '../../bench/unleash/cost/result.ts'
-import { costs, savingSentence, tables } from '../../bench/unleash/cost/tables.ts'
+import { costs, tables } from '../../bench/unleash/cost/tables.ts'
 import { DEFAULT, type Mode, PLAIN } from '../../bench/unleash/modes.ts'
 
 const TURN = { seconds: 2, busy: 0.4, reads: { total: 0, onReplica: 0 }, readMs: 20, writeMs: 30, missed: 0, errors: [] }
@@ -44,19 +44,9 @@ test("each variant pays only for its own polling, also where a baseline's row is
   const sessions = series('sessions', [700], { idleMsPerSecond: 11 })
   const result = resultOf(series(PLAIN, [600]), baseline, sessions, series(DEFAULT, [900]))
 
-  expect(savingSentence(result)).toContain('24 % more CPU')
   expect(costs(result)).toMatch(/sessions +\| +1\.24 \|/)
   expect(costs(result)).not.toContain('0.7.0')
   expect(tables(result)).toMatch(/sessions \(0\.7\.0\) +\| +1\.56 \|/)
-})
-
-test("the README has the saving and the price of sessions, and the default's price, and admits a missed write", () => {
-  const sessions = series('sessions', [750], { alone: { ...ALONE, primaryMs: 3.2 } })
-  const sentence = (last: Series) => savingSentence(resultOf(series(PLAIN, [600]), series(DEFAULT, [900]), last))
-
-  expect(sentence(sessions)).toMatch(/CPU by 60 %.* 25 % more CPU on the application's main thread\.$/m)
-  expect(sentence(sessions)).toMatch(/^The default takes 50 % more there\.$/m)
-  expect(sentence({ ...sessions, full: turns([750], { missed: 2 }) })).toMatch(/by 60 %.* but users missed 2 of their own writes/)
 })
 
 test("the primary's CPU is corrected for the machine's speed", () => {

@@ -1,6 +1,6 @@
-/** The arithmetic behind the chart of `unleash` and the README's sentence. The benchmarks themselves do not run in the tests. */
+/** The arithmetic behind the chart of `unleash`. The benchmarks themselves do not run in the tests. */
 import { expect, test } from 'vitest'
-import { defaultSentence, defaultTable } from '../../bench/unleash/default-summary.ts'
+import { defaultTable } from '../../bench/unleash/default-summary.ts'
 import type { Build } from '../../bench/unleash/install.ts'
 import { DEFAULT, type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleash/modes.ts'
 import { image, picture } from '../../bench/unleash/picture.ts'
@@ -36,15 +36,13 @@ test("the chart has the control and the library's modes, with the default first,
   expect(image(result, 'chart.svg')).toContain('lag: default, latest 100 %, sessions 40 %, two pools 30 %.')
 })
 
-test("the default's summaries have its figure at each lag, the noise, and a missed write", () => {
+test("the default's table has its figure and the noise", () => {
   const own = { ...turn(DEFAULT, { primaryCpu: 100 }), minimal: { ...USUAL, primaryCpu: 60 } }
   const plain = [turn(PLAIN, { primaryCpu: 180 }), turn(PLAIN, { primaryCpu: 220 })]
   const resultOf = (...turns: Turn[]) => ({ rounds: 1, turns: [...plain, ...turns] }) as unknown as Result
 
-  expect(defaultSentence(resultOf(own))).toMatch(/by 70 % at 1 ms lag, and by 50 % at 10 ms lag.*\(one round\).* used 100 %/s)
-  expect(defaultSentence(resultOf({ ...own, spike: { ...USUAL, missed: 2 } }))).toMatch(/missed 2 of their own writes\.$/)
   expect(defaultTable(resultOf(own))).toMatch(/10 ms lag +\| +50 % .*one round.* 90 % to 110 %.* 40 % busy/s)
-  expect(() => defaultSentence(resultOf(turn('sessions')))).toThrow('--only default')
+  expect(() => defaultTable(resultOf(turn('sessions')))).toThrow('--only default')
 })
 
 test('a result has a table for each lag', () => {

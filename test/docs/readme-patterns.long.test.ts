@@ -11,6 +11,7 @@ import { SECRET } from '../support/database.ts'
 import { CompiledBlocks, PROJECT } from './compiled-blocks.ts'
 
 const README = readFileSync(join(PROJECT, 'README.md'), 'utf8')
+const SESSIONS = readFileSync(join(PROJECT, 'docs/sessions.md'), 'utf8')
 const STRATEGIES = readFileSync(join(PROJECT, 'docs/advanced/strategies.md'), 'utf8')
 const PHOTO = { author: 'ada', caption: 'low tide' }
 
@@ -52,7 +53,7 @@ function withDiff(original: string, page: string, heading: string): string {
   return program
 }
 
-const programWithTokens = () => withDiff(programOf('README.md'), README, 'Tokens')
+const programWithTokens = () => withDiff(programOf('README.md'), SESSIONS, 'Set it up')
 const programWith = (pattern: string) => withDiff(programWithTokens(), STRATEGIES, pattern)
 
 /** Starts a program, and opens its first page in a client with a cookie jar. */

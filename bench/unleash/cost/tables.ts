@@ -2,7 +2,6 @@
 import { count, milliseconds, percent, ratio, table } from '../../markdown.mjs'
 import { lagOf } from '../../relief/tables.mjs'
 import { unsaturatedMs } from '../../saturation.mjs'
-import { DEFAULT, type Mode } from '../modes.ts'
 import { LAGS_MS } from '../result.ts'
 import { type MainThread, mainThreadOf, pollingOf, primaryShareOf, replicaShareOf, sum } from './figures.ts'
 import { type Result, type RowName, rowLabel, type Series, type SharedSeries } from './result.ts'
@@ -44,23 +43,6 @@ const ALONE: readonly Column[] = [
   ['Other threads, ms', ({ alone }) => milliseconds(alone.otherThreadsMs)],
   MEMORY,
 ]
-
-/** For the README: what sessions save the primary, and what they and the default add to the main thread, in the same run. */
-export function savingSentence({ series }: Result): string {
-  const current = (mode: Mode): Series => series.find(each => each.mode === mode && isCurrent(each))!
-  const addedBy = (mode: Mode): string => percent(mainThreadOf(current(mode), series, 'moderate').ratio - 1)
-  const sessions = current('sessions')
-  const missed = missedBy(sessions)
-
-  const saving = `cut the primary's CPU by ${percent(1 - primaryShareOf(sessions, series))}`
-  const price = `${addedBy('sessions')} more CPU on the application's main thread`
-  const writes = missed === 0 ? '' : `, but users missed ${missed} of their own writes`
-  return [
-    `With tokens and ${lagOf(LAGS_MS.low)}, [a second benchmark](docs/performance.md#what-the-application-pays) of Unleash shows that Tidemark`,
-    `**${saving},** at the price of ${price}${writes}.`,
-    `The default takes ${addedBy(DEFAULT)} more there.`,
-  ].join('\n')
-}
 
 export function mainThreadTable(series: readonly SharedSeries[], rate: number, isShown?: Filter): string {
   return tableOf("Main thread's CPU", series, [...ratioColumns(rate), MAIN_THREAD_MS, POLLING], isShown)
