@@ -14,6 +14,7 @@ export const RELEASE_SCHEMA = [
   'CREATE DATABASE `größe``.?`',
   'CREATE PROCEDURE other.idle() DO 1',
   'CREATE PROCEDURE price_of(OUT price int) BEGIN SET @hidden = 42; SET price = @hidden; END',
+  'CREATE PROCEDURE first_page() BEGIN SELECT 7 AS id; SET @total = 42; END',
 ]
 
 /** Needs {@link RELEASE_SCHEMA}, the table `orders`, and the database `other`. */
@@ -128,6 +129,31 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
       await send(first)
       await expect(send(`INSERT INTO orders (code) VALUES (CONCAT('of ', IFNULL(${name}, 0)))`)).rejects.toThrow(/getConnection/)
       expect(await clusterOf().query('primary', "SELECT code FROM orders WHERE code = 'of 0'")).toEqual([])
+    })
+  })
+
+  describe('after a procedure that returns rows and leaves a variable', () => {
+    test('work outside requests and sessions goes on without the variable', async () => {
+      const { db } = await alone({ guarantee: 'latest' })
+      const pool = db.pool.promise()
+
+      for (let round = 0; round < 2; round++) {
+        expect((await pool.query('CALL first_page()'))[0][0]).toEqual([{ id: 7 }])
+        expect((await pool.query('SELECT 1 AS one'))[0]).toEqual([{ one: 1 }])
+      }
+      expect(await scalar(db.session(), 'SELECT @total')).toBe(null)
+    })
+
+    test('such work is refused if it names the variable', async () => {
+      const pool = (await alone({ guarantee: 'latest' })).db.pool.promise()
+      await pool.query('CALL first_page()')
+      await expect(pool.query('SELECT @Total')).rejects.toThrow(ConfigurationError)
+    })
+
+    test('a session can read the variable', async () => {
+      const session = (await alone()).db.session()
+      await session.query('CALL first_page()')
+      expect(await scalar(session, 'SELECT @total')).toBe(42)
     })
   })
 

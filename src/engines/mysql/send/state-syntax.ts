@@ -19,6 +19,9 @@ import type { RunQuery } from '../server/internal-queries.ts'
 
 /** In a routine, a statement also begins behind a key word. */
 const SET = /(?:^|\b(?:begin|then|else|loop|do|repeat)\s)\s*set\s+(.*)/s
+const SELECT = /(?:^|\b(?:begin|then|else|loop|do|repeat)\s)\s*(?:select|with)\b(.*)/s
+/** Every column is an assignment, which is an old way to write SELECT … INTO. */
+const ONLY_ASSIGNS = /^\s*@[\w$.]+\s*:=[^,]*?(?:,\s*@[\w$.]+\s*:=[^,]*?)*(?:\bfrom\b|$)/
 const ASSIGNMENT = /(?:^|,)\s*(session\s+|local\s+|@@(?:session\.|local\.)?)?(@?[\w$.]+|@[`'"][^`'"]*.)\s*:?=\s*([^,]*)/g
 const ASSIGNED_VARIABLE = /(?<!@)@[\w$.]+(?=\s*:=)|(?<=\binto\s+(?:@[\w$.]+\s*,\s*)*)@[\w$.]+/g
 /** Scripts turn these off for a while. */
@@ -49,6 +52,7 @@ export function stateSyntax(
     skipped: /(?:--\s|#).*|\/\*m?!\d*|\*\/|\/\*[\s\S]*?(?:\*\/|$)|'[^'\\]*(?:\\[\s\S][^'\\]*)*'|"[^"\\]*(?:\\[\s\S][^"\\]*)*"/g,
     changesBy,
     variablesIn: statement => (statement.match(/@[\w$.]+/g) ?? []).map(name => `tenant:${name}`),
+    returnsRows,
     callsRoutine(text, { statement }, isAnywhere) {
       if (!statement.callsCode || statement.changesCatalog || statement.leavesState) return false
       return isAnywhere || statement.kind === 'read' || /^\s*(?:call|do)\b/i.test(text)
@@ -69,6 +73,11 @@ async function routinesNamed(names: readonly string[], query: RunQuery): Promise
       WHERE routine_schema <> 'sys' AND CONVERT(LOWER(routine_name) USING utf8mb4) IN (${list}) LIMIT 100`,
   )
   return rows.map(({ name, body }) => ({ name: name ?? '', body: body || null }))
+}
+
+function returnsRows(statement: string): boolean {
+  const query = SELECT.exec(statement)?.[1]
+  return query !== undefined && !/\binto\b/.test(query) && !ONLY_ASSIGNS.test(query)
 }
 
 function changesBy(statement: string, isInRoutine: boolean): Changes {

@@ -22,6 +22,7 @@ import {
   isOfTenant,
   isRepeatable,
   LOCK,
+  mayRelyOn,
   NEXT_TRANSACTION,
   TRANSACTION,
 } from './names.ts'
@@ -104,7 +105,7 @@ export class CheckoutState<T extends SqlTypes> {
     // A ROLLBACK may bring back what the statement ends, so that state stays with the caller.
     const mayComeBack = inTransaction && found.ends.length > 0 && this.#statements.stateReader.syntax.isTransactional
     const change = mayComeBack ? { ...found, ends: found.ends.filter(end => includes(end, LOCK)) } : found
-    if (this.#loss !== undefined) this.#refuseIfLost(this.#loss, change)
+    if (this.#loss !== undefined) this.#refuseIfLost(this.#loss, change, text)
 
     if (isContinued && this.#caller?.continues === 'except-tenant') this.#noteHidden(text)
     if (inTransaction && found.makes.concat(found.ends).some(isRepeatable)) this.#settings = undefined
@@ -200,7 +201,7 @@ export class CheckoutState<T extends SqlTypes> {
     if (makes.length > 0) this.#own = new Set([...(this.#own ?? []), ...makes])
   }
 
-  #refuseIfLost(loss: Loss, change: StateChange): void {
+  #refuseIfLost(loss: Loss, change: StateChange, text: string | undefined): void {
     for (const [name, mayBeRemade] of loss) {
       const isUndone = change.isOnly && mayBeRemade && change.ends.some(end => includes(end, name))
       if (isUndone || (change.rollsBack && endsWithTransaction(name))) loss.delete(name)
@@ -209,7 +210,7 @@ export class CheckoutState<T extends SqlTypes> {
     const isFinal = loss.values().some(mayBeRemade => !mayBeRemade)
     if (change.rollsBack || (change.isOnly && !change.writes && !isFinal)) return
 
-    const lacks = loss.keys().some(name => !this.#names?.has(name) && !change.makes.includes(name))
+    const lacks = loss.keys().some(name => !this.#names?.has(name) && !change.makes.includes(name) && mayRelyOn(name, text))
     const isExpected = this.#caller?.continues !== 'all' && this.#statements.left.isTenantSetup(loss.keys())
     this.#loss = undefined
     loss.clear()

@@ -8,8 +8,15 @@ export const LOCK = 'lock:named'
 /** MySQL's `SET NAMES` with the driver's character set, which changes only the collation of literals. Schema tools never undo it. */
 export const COLLATION = 'collation:connection'
 
-/** State that decides whose rows a statement sees. `local` is such a setting for one transaction. */
-export const isOfTenant = (name: string): boolean => /^(?:role|tenant|local):/.test(name)
+/** A MySQL variable that a procedure has left beside its rows, such as their total. Most callers want only the rows. */
+export const asResult = (name: string): string => name.replace(/^tenant:(?=@)/, 'result:')
+
+/** Whether a statement may rely on this state. It relies on a procedure's result only if it names that variable. */
+export const mayRelyOn = (name: string, text = ''): boolean =>
+  !name.startsWith('result:') || text.toLowerCase().includes(name.slice('result:'.length))
+
+/** State that may decide whose rows a statement sees. `local` is such a setting for one transaction. */
+export const isOfTenant = (name: string): boolean => /^(?:role|tenant|local|result):/.test(name)
 
 export const endsWithTransaction = (name: string): boolean => name === TRANSACTION || name.startsWith('local:')
 

@@ -58,6 +58,18 @@ test.for([
   expect(await reader.lookUp('SELECT outer(1)', undefined as never)).toMatchObject({ isOnly, unknown: [] })
 })
 
+test.for([
+  ['result:@n', 'BEGIN SELECT * FROM t; SET @n = FOUND_ROWS(); END'],
+  ['result:@n', 'BEGIN SELECT @n := id, name FROM t; END'],
+  ['tenant:@n', 'BEGIN SELECT @n := id FROM t ORDER BY a, b; END'],
+  ['tenant:@n', 'BEGIN SELECT id INTO found FROM t; SET @n = found; END'],
+  ['tenant:@n tenant:@m', 'BEGIN SELECT @n := id, @m := role FROM t; END'],
+  ['tenant:@n', 'BEGIN SET @n = (SELECT id FROM t); END'],
+])('mysql: a routine leaves %s by %s', async ([names, body]) => {
+  const reader = readerOf('mysql', { outer: 'CALL inner(1)', inner: body })
+  expect(await reader.lookUp('SELECT outer(1)', undefined as never)).toMatchObject({ makes: names.split(' '), isOnly: true })
+})
+
 test('a DO block that defines a routine does not leave that routine’s state', () => {
   const text = 'DO $$ BEGIN CREATE FUNCTION f() RETURNS void AS $f$ BEGIN NULL; SET ROLE ann; END $f$ LANGUAGE plpgsql; END $$'
   expect(readerOf('postgres').changesByCalls(text).isOnly).toBe(false)

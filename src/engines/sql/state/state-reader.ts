@@ -7,13 +7,14 @@
  *
  * Most routines that make a setting or a temporary table use it themselves, and their callers expect nothing. So a routine counts as
  * *only* leaving state if it neither runs a query, nor writes, nor reads its variable after it has made that state. The variables of a
- * routine that writes never count, because they usually hold its intermediate results.
+ * routine that writes never count, because they usually hold its intermediate results. Those of a procedure that returns
+ * rows stay with a request, but their loss refuses only a statement that names them.
  */
 
 import { RecentMap } from '../../../core/support/recent-map.ts'
 import type { Clock } from '../../../core/time/clock.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
-import { type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES } from './names.ts'
+import { asResult, type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES } from './names.ts'
 
 export interface Routine {
   /** In lower case. */
@@ -35,6 +36,8 @@ export interface StateSyntax<T extends SqlTypes> {
   changesBy(statement: string, isInRoutine: boolean): Changes
   /** The state that such a statement reads by its name, if the engine has variables. */
   variablesIn?(statement: string): readonly string[]
+  /** Whether such a statement of a procedure sends rows to the client, if the engine has variables. */
+  returnsRows?(statement: string): boolean
   /** Whether the text may call a routine that leaves state. `isAnywhere`: also in a statement that has another purpose. */
   callsRoutine(text: string, classified: T['classified'], isAnywhere: boolean): boolean
   /** Whether a read or a write reaches code that its text does not name, such as a trigger, and that may leave state. */
@@ -59,12 +62,14 @@ interface Step {
   readonly calls: readonly string[]
   readonly reads: readonly string[]
   readonly queries: boolean
+  readonly returnsRows: boolean
   readonly writes: boolean
 }
 
 interface Summary extends Changes {
   readonly unused: readonly string[]
   readonly queries: boolean
+  readonly returnsRows: boolean
   readonly writes: boolean
 }
 
@@ -73,7 +78,14 @@ const FRESH_MS = 60_000
 const MAX_ROUTINES = 2_000
 const MAX_DEPTH = 4
 /** Stands for a body that cannot be read, and so may set a tenant. */
-const UNREADABLE: Step = { changes: making('tenant:unknown'), calls: [], reads: [], queries: true, writes: true }
+const UNREADABLE: Step = {
+  changes: making('tenant:unknown'),
+  calls: [],
+  reads: [],
+  queries: true,
+  returnsRows: false,
+  writes: true,
+}
 
 const KEPT_IN_STRING = /^'(?:[\w.-]*(?='$)|(?:re)?set (?:\w+ )?[\w.]+)/
 const CALL = /(?:"([^"]+)"|`([^`]+)`|\b(\w+))\s*\(|\bcall\s+(?:\w+\.)?(\w+)/g
@@ -107,12 +119,12 @@ export class StateReader<T extends SqlTypes> {
   /** What the text does together with the routines that it calls, as far as those are known. */
   changesByCalls(text: string): CallChanges {
     const unknown = new Set<string>()
-    const { makes, ends, unused, writes } = this.#summaryOf(this.#stepsOf(text, true), [], unknown)
+    const { makes, ends, unused, returnsRows, writes } = this.#summaryOf(this.#stepsOf(text, true), [], unknown)
     // The patterns cannot tell whether a dropped table is a temporary one.
     const onlyEnds = makes.length === 0 && ends.length > 0 && !ends.some(name => name.startsWith('temporary:'))
     const isForCaller = (name: string) => !endsWithTransaction(name) && !(writes && name.startsWith('tenant:@'))
     return {
-      makes,
+      makes: returnsRows ? makes.map(asResult) : makes,
       ends,
       isOnly: (unused.some(isForCaller) || (onlyEnds && !writes)) && !DEFINES_ROUTINE.test(text),
       unknown: [...unknown],
@@ -159,7 +171,8 @@ export class StateReader<T extends SqlTypes> {
       const variables = this.syntax.variablesIn?.(statement) ?? []
       const carries = isInRoutine && new Set(variables).size < variables.length && ASSIGNS_PER_ROW.test(statement)
       const reads = variables.filter(name => carries || !changes.makes.includes(name))
-      return { changes, calls, reads, queries: QUERIES.test(statement), writes: WRITES.test(statement) }
+      const returnsRows = this.syntax.returnsRows?.(statement) === true
+      return { changes, calls, reads, queries: QUERIES.test(statement), returnsRows, writes: WRITES.test(statement) }
     })
   }
 
@@ -167,7 +180,7 @@ export class StateReader<T extends SqlTypes> {
   #summaryOf(steps: readonly Step[], callers: readonly string[], unknown: Set<string>): Summary {
     const used = new Set<string>()
     let changes = NO_CHANGES
-    let [queries, writes] = [false, false]
+    let [queries, returnsRows, writes] = [false, false, false]
 
     for (const step of steps) {
       const called = step.calls.flatMap(name => this.#summariesOf(name, callers, unknown))
@@ -181,10 +194,11 @@ export class StateReader<T extends SqlTypes> {
       for (const part of parts) for (const name of part.makes) if (!part.unused.includes(name)) used.add(name)
       changes = parts.reduce(inSequence, changes)
       queries ||= isQuery
+      returnsRows ||= (callers.length > 0 && step.returnsRows) || called.some(each => each.returnsRows)
       writes ||= isWrite
     }
 
-    return { ...changes, unused: changes.makes.filter(name => !used.has(name)), queries, writes }
+    return { ...changes, unused: changes.makes.filter(name => !used.has(name)), queries, returnsRows, writes }
   }
 
   #summariesOf(name: string, callers: readonly string[], unknown: Set<string>): Summary[] {
