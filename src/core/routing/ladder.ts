@@ -127,15 +127,13 @@ export interface Turn {
   readonly budgetMs: number
 }
 
-/**
- * A step: ask `size` of the candidates for their positions and read from the freshest. Candidates are asked in
- * the given order; one that does not answer is replaced by the next.
- */
+/** A step: the rung asks `size` of the candidates, and connects to one of them by itself (`read/own-connection.ts`). */
 export interface Gather {
   readonly kind: 'gather'
   readonly candidates: readonly Node[]
   readonly size: number
-  readonly timeoutMs: number
+  /** What the chosen server satisfies. It may be less than the read's fence. */
+  readonly fence: Fence
 }
 
 /** A step: no replica is expected to catch up within the budget, so pass the read to the next rung without waiting. */
@@ -188,6 +186,10 @@ export interface RungRules extends Pick<Rung, 'name' | 'fenced'> {
   readonly hasDefaultLimits?: boolean
   /** The user has limited how long a read waits for a slot. */
   readonly hasOwnTurnMs?: boolean
+  /** The rung may serve a fence with `acceptsQuorum`. The outcome's guarantee is then `eventual`. */
+  readonly standsInForPrimary?: boolean
+  /** If the rung can never serve this fence: the reason, as a clause of the read's error. */
+  whyNotFor?(fence: Fence): string | undefined
   /** Decides how to route one read. It must be fast and have no side effects. */
   step(situation: Situation): Step
 }

@@ -1,12 +1,12 @@
 /** The error of a read that no rung of its ladder could serve. */
 
-import { isQuorum } from '../../modes/quorum/quorum.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import { Position } from '../position/position.ts'
 import { readablePosition } from '../position/readable-position.ts'
 import { isLater } from '../position/timeline.ts'
 import { TidemarkError } from '../support/errors.ts'
 import { entriesOf, type Fence } from './fence.ts'
+import { rulesOf } from './ladder.ts'
 import { fallsBackToPrimary } from './primary.ts'
 import type { Walk } from './walk.ts'
 
@@ -33,8 +33,8 @@ export class NotServedError extends TidemarkError {
 
 /** The error for a read that has reached the end of its ladder. */
 export function notServed(walk: Walk, cluster: Cluster): NotServedError {
-  const ofQuorum = whyNoQuorum(walk)
-  const why = whyNotPrimary(walk, cluster) + (ofQuorum === undefined ? '' : `, and a quorum cannot serve it because ${ofQuorum}`)
+  const ofRung = whyNotByRung(walk)
+  const why = whyNotPrimary(walk, cluster) + (ofRung === undefined ? '' : `, and ${ofRung}`)
   const required = requiredBy(walk.request.fence)
   const nodes = cluster.nodes.map(node => {
     const where =
@@ -62,9 +62,8 @@ function whyNotPrimary({ request, excluded, primaryCause, reroutes, isLastResort
   return `${subject} is busy, and had no free slot within the limits maxInFlight and turnMs`
 }
 
-function whyNoQuorum({ request: { fence, ladder }, whyNoQuorum }: Walk): string | undefined {
-  const wasSkipped = fence.kind === 'primary' && !fence.acceptsQuorum && ladder.some(isQuorum)
-  return wasSkipped ? 'it must also see commits that no quorum has acknowledged' : whyNoQuorum
+function whyNotByRung({ request: { fence, ladder }, whyRungFailed }: Walk): string | undefined {
+  return ladder.map(rung => rulesOf(rung).whyNotFor?.(fence)).find(why => why !== undefined) ?? whyRungFailed
 }
 
 function requiredBy(fence: Fence): string {

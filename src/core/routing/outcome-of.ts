@@ -1,6 +1,5 @@
 /** Builds the outcome of a read: what the caller learns about where and how the read was served. */
 
-import { isQuorum } from '../../modes/quorum/quorum.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Events } from '../events/events.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
@@ -24,8 +23,8 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   // A failover during the read can also mean a loss, because the fence was computed for the history before it.
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   const fallback = fallbackReason(walk, node, rung, cluster)
-  const { maxLagMs = Number.POSITIVE_INFINITY } = rulesOf(rung)
-  const lacksPrimary = fence.acceptsQuorum && isQuorum(rung)
+  const { maxLagMs = Number.POSITIVE_INFINITY, standsInForPrimary } = rulesOf(rung)
+  const lacksPrimary = fence.acceptsQuorum && standsInForPrimary
   const mayLackWrites = possiblyLost || lacksPrimary || fence.lacksAbroad || fence.floor === 'dropped'
 
   const outcome: Outcome = {

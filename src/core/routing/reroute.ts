@@ -24,18 +24,11 @@ export class Reroute {
   readonly primaryReason: PrimaryReason | undefined
   /** The error may be the application's own, so the event is published only if the next node succeeds. */
   readonly isTentative: boolean = false
+  /** A clause for the read's error, in case no later rung serves. */
+  declare readonly why?: string
   constructor(reason: RerouteReason, cause?: unknown, primaryReason = PRIMARY_REASON_OF[reason]) {
     this.primaryReason = primaryReason
     this.reason = reason
     this.cause = cause
-  }
-}
-
-/** A quorum could not serve the read. If no later rung does, the error says `why`. */
-export class NoQuorum extends Reroute {
-  readonly why: string
-  constructor(reason: RerouteReason, why: string, cause?: unknown) {
-    super(reason, cause)
-    this.why = why
   }
 }

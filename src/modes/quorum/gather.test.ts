@@ -23,9 +23,9 @@ test('a quorum fails as soon as too few nodes are left, and releases every conne
         : Promise.reject(new Error('broken')),
   })
   const nodes = new Map(cluster.nodes.map(node => [node, nodeOf(node) as unknown as EngineNode<Lease>]))
-  const step = { kind: 'gather' as const, candidates: [slow!, ...broken], size: 2, timeoutMs: A_LONG_TIME_MS }
+  const step = { kind: 'gather' as const, candidates: [slow!, ...broken], size: 2, timeoutMs: A_LONG_TIME_MS, fence: NO_FENCE }
   const connections = { take: () => lease, acquire: async () => lease, poll() {}, isOnlyQueued: () => false }
-  const gathered = gatherFreshest(step as never, NO_FENCE, { cluster, nodes, clock: systemClock, connections }, undefined)
+  const gathered = gatherFreshest(step as never, { cluster, nodes, clock: systemClock, connections }, undefined)
   await expect(gathered).rejects.toBeInstanceOf(Reroute)
   expect(released).toBe(2)
   returnPosition()

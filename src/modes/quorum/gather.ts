@@ -5,7 +5,7 @@
  */
 
 import type { Cluster } from '../../core/cluster/cluster.ts'
-import { publish } from '../../core/events/events.ts'
+import { publish, type RerouteReason } from '../../core/events/events.ts'
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import type { NodeLease } from '../../core/execution/execution-context.ts'
 import type { Node } from '../../core/node/node.ts'
@@ -13,7 +13,7 @@ import { Position } from '../../core/position/position.ts'
 import type { Observation } from '../../core/position/timeline.ts'
 import { admits, entriesOf, type Fence, opens } from '../../core/routing/fence.ts'
 import type { Gather } from '../../core/routing/ladder.ts'
-import { NoQuorum } from '../../core/routing/reroute.ts'
+import { Reroute } from '../../core/routing/reroute.ts'
 import type { Clock, Timer } from '../../core/time/clock.ts'
 import { type QuorumConnections, StillQueued } from './quorum-connections.ts'
 import { proveTimeline, reportedPosition, UnprovenPosition } from './quorum-position.ts'
@@ -25,9 +25,24 @@ export interface GatherContext<L extends Lease> {
   readonly connections: Pick<QuorumConnections<L>, 'take' | 'acquire' | 'poll' | 'isOnlyQueued'>
 }
 
+type TimedGather = Gather & { readonly timeoutMs: number }
+
 interface Answered<L extends Lease> extends NodeLease<L> {
   readonly seen: Observation
   readonly position: Position
+}
+
+/** A quorum could not serve the read. If no later rung does, the error says `why`. */
+class NoQuorum extends Reroute {
+  override readonly why: string
+  constructor(reason: RerouteReason, because: string, cause?: unknown) {
+    super(reason, cause)
+    this.why = whyNoQuorum(because)
+  }
+}
+
+export function whyNoQuorum(because: string): string {
+  return `a quorum cannot serve it because ${because}`
 }
 
 /**
@@ -40,8 +55,7 @@ interface Answered<L extends Lease> extends NodeLease<L> {
  * - The newest position has not reached the fence: a node may have lost data.
  */
 export async function gatherFreshest<L extends Lease>(
-  step: Gather,
-  fence: Fence,
+  step: TimedGather,
   context: GatherContext<L>,
   signal: AbortSignal | undefined,
 ): Promise<NodeLease<L>> {
@@ -49,12 +63,12 @@ export async function gatherFreshest<L extends Lease>(
   try {
     answers = await queryPositions(step, context, signal)
   } catch (error) {
-    if (error instanceof StillQueued) return gatherFreshest(step, fence, context, signal)
+    if (error instanceof StillQueued) return gatherFreshest(step, context, signal)
     throw error
   }
   publish('tidemark:quorum', () => ({ db: context.cluster.name, size: answers.length }))
 
-  const best = freshest(answers, fence, context.cluster)
+  const best = freshest(answers, step.fence, context.cluster)
   for (const answer of answers) if (answer !== best) answer.lease.release()
   if (best === undefined)
     throw new NoQuorum('not-caught-up', 'none of its servers is known to have all the writes that the read needs')
@@ -63,7 +77,7 @@ export async function gatherFreshest<L extends Lease>(
 
 /** Asks `size` nodes for their positions, and one more for each that fails. Releases connections that open too late. */
 function queryPositions<L extends Lease>(
-  { candidates, size, timeoutMs }: Gather,
+  { candidates, size, timeoutMs }: TimedGather,
   context: GatherContext<L>,
   signal: AbortSignal | undefined,
 ): Promise<Answered<L>[]> {

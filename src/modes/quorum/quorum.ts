@@ -19,15 +19,17 @@
  * an older copy. So the freshest node must satisfy the session's fence as well. If it does not, the next rung
  * is tried.
  *
- * **While the primary is down**, the replicas alone form the quorum (`read/quorum-position.ts`). It then also serves an uncertain
+ * **While the primary is down**, the replicas alone form the quorum (`quorum-position.ts`). It then also serves an uncertain
  * session, whose fence would be the primary's position. That user sees every write that a quorum has acknowledged. The outcome
  * still says `eventual`, because read-your-writes also covers a write that skipped the policy, outlasted its timeout or is in
  * doubt. The cause of the uncertainty does not matter, since a token does not record it: the token of a user whose first request
  * wrote looks like that of an in-doubt commit. `latest` accepts no weaker outcome, so it needs the primary.
  */
+
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import { hasPosition } from '../../core/cluster/target.ts'
 import type { Node } from '../../core/node/node.ts'
+import { type Fence, NO_FENCE, splitPosition } from '../../core/routing/fence.ts'
 import type { Ladder, Rung, RungRules, Step } from '../../core/routing/ladder.ts'
 import {
   ACKNOWLEDGE_DEFAULTS,
@@ -42,6 +44,8 @@ import { describeValue } from '../../core/support/describe-value.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import { FLAG } from '../../core/support/kinds.ts'
 import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.ts'
+import { whyNoQuorum } from './gather.ts'
+import { QuorumStep } from './quorum-step.ts'
 
 export interface QuorumOptions extends AcknowledgeOptions {
   /**
@@ -103,6 +107,9 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
       },
     },
     check: cluster => checkSize(sizeOf(cluster.nodes.length), cluster),
+    standsInForPrimary: true,
+    whyNotFor: ({ kind, acceptsQuorum }) =>
+      kind === 'primary' && !acceptsQuorum ? whyNoQuorum('it must also see commits that no quorum has acknowledged') : undefined,
     step({ cluster, fence, excluded, writeQuorum, turn }): Step {
       const standsInForPrimary = fence.acceptsQuorum && !cluster.writable && !allowPartial
       if ((fence.kind === 'primary' && !standsInForPrimary) || fence.kind === 'possibly-lost') return undefined
@@ -115,7 +122,7 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
       }
       const candidates = inQueryOrder(cluster, excluded, turn)
       if (candidates.length < readSize) return undefined
-      return { kind: 'gather', candidates, size: readSize, timeoutMs }
+      return new QuorumStep(candidates, readSize, timeoutMs, allowPartial ? NO_FENCE : fenceOfQuorum(fence))
     },
   }
   return rules as typeof rules & Quorum
@@ -148,6 +155,12 @@ export function checkQuorums(
 /** Whether the rung is a quorum. */
 export function isQuorum(rung: Rung): rung is Quorum {
   return 'sizeOf' in rung
+}
+
+/** A quorum that stands in for the primary needs only the session's known positions. */
+function fenceOfQuorum(fence: Fence): Fence {
+  if (fence.kind !== 'primary') return fence
+  return fence.position === undefined ? NO_FENCE : { kind: 'at', ...splitPosition(fence.position) }
 }
 
 function checkSize(size: number, cluster: Pick<Cluster, 'nodes'>): void {
