@@ -12,22 +12,12 @@ export { LostWriteError, type LostWrites, NotArrivedError } from './core/executi
 export type { Verdict } from './core/position/failover-verdict.ts'
 export type { Guarantee } from './core/position/guarantee.ts'
 export { Position } from './core/position/position.ts'
-export { NotReadyError, notReady, stale } from './core/routing/degrade.ts'
 export { type FastestOptions, fastest } from './core/routing/fastest.ts'
 export type { Ladder, Rung } from './core/routing/ladder.ts'
-export { NotServedError } from './core/routing/not-served-error.ts'
 export { primary } from './core/routing/primary.ts'
-export { replica } from './core/routing/replica.ts'
-export { type StickyOptions, sticky } from './core/routing/sticky.ts'
-export { wait } from './core/routing/wait.ts'
-export {
-  type AcknowledgeOptions,
-  appliedOn,
-  COMMITTED,
-  NotAppliedError,
-  type WritePolicy,
-} from './core/routing/write-policy.ts'
+export { type AcknowledgeOptions, COMMITTED, NotAppliedError, type WritePolicy } from './core/routing/write-policy.ts'
 export { ConfigurationError, MissingPeerError, TidemarkError } from './core/support/errors.ts'
+export { NotServedError } from './core/walk/not-served-error.ts'
 export type { PresetName } from './database/presets.ts'
 export { type CacheStore, type MemoryCacheStoreOptions, memoryCacheStore } from './modes/caches/cache-store.ts'
 export {
@@ -45,3 +35,8 @@ export type { SessionOptions } from './modes/sessions/session/session-options.ts
 export type { Audience } from './modes/sessions/store/audience.ts'
 export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './modes/sessions/store/token-store.ts'
 export type { ConsistencyToken } from './modes/sessions/token/codec.ts'
+export { appliedOn } from './modes/strategies/applied-on.ts'
+export { NotReadyError, notReady, stale } from './modes/strategies/degrade.ts'
+export { replica } from './modes/strategies/replica.ts'
+export { type StickyOptions, sticky } from './modes/strategies/sticky.ts'
+export { wait } from './modes/strategies/wait.ts'

@@ -133,6 +133,7 @@ const ROOMS = [
   'cluster',
   'fairness',
   'routing',
+  'walk',
   'execution',
   'latest',
   'read',

@@ -25,7 +25,7 @@ export const DIFFERENCE_MUTANTS: readonly SourceMutant[] = [
       differing('a variable that endangers the rows leaves the replica to the read pool'),
     ],
   ]),
-  ...mutantsOf('src/core/routing/router.ts', [
+  ...mutantsOf('src/core/walk/router.ts', [
     [
       'position-queried-for-unfit-replicas',
       'this.#unfitFor(request) :',

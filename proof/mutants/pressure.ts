@@ -12,7 +12,7 @@ const DEAD_REPLICA = [
 ] as const
 
 export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/routing/slots.ts', [
+  ...mutantsOf('src/core/walk/slots.ts', [
     [
       'reads-wait-for-slots-behind-writes',
       '!isTokenless(guarantee) ||',
@@ -100,7 +100,7 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       estimate('one quick run lowers the estimate, a failure does not, and slow runs raise it again'),
     ],
   ]),
-  ...mutantsOf('src/core/routing/waits.ts', [
+  ...mutantsOf('src/core/walk/waits.ts', [
     [
       'cost-buys-no-wait',
       '.leftMs(now) + (cost?.waitMs ?? 0)',
@@ -136,7 +136,7 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       costly('a costly read still asks for a position at the end of a long chain'),
     ],
   ]),
-  ...mutantsOf('src/core/routing/router.ts', [
+  ...mutantsOf('src/core/walk/router.ts', [
     ['waiting-transaction-keeps-slot', ' || isTransactionOfReadPool(walk)', '', DEAD_REPLICA],
   ]),
   ...mutantsOf('src/engines/sql/connections/read-pool-limit.ts', [

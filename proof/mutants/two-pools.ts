@@ -14,7 +14,7 @@ const silent = (name: string) =>
     'test/pool/two-pools-silent-primary.long.test.ts',
     `the read pool without an answer from the primary, on PostgreSQL ${name}`,
   ] as const
-const queued = (name: string) => ['src/core/routing/replica-queue.test.ts', name] as const
+const queued = (name: string) => ['src/core/walk/replica-queue.test.ts', name] as const
 
 const separate = (name: string) =>
   ['test/pool/read-pool-connections.long.test.ts', `the read pool's connections, on PostgreSQL ${name}`] as const
@@ -75,7 +75,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       queued('a report leaves a silent replica, even if it times out before a poll does'),
     ],
   ]),
-  ...mutantsOf('src/core/routing/overload.ts', [
+  ...mutantsOf('src/core/walk/overload.ts', [
     [
       'report-leaves-slow-queue',
       'isForReplicas && connections.readsOn(replica).length > 0',

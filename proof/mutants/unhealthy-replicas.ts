@@ -1,9 +1,9 @@
 /** The rules for stuck, overloaded and promoted replicas. */
 import { mutantsOf, type SourceMutant } from './mutant.ts'
 
-const simulated = (name: string) => ['src/core/routing/moves.test.ts', name] as const
+const simulated = (name: string) => ['src/core/walk/moves.test.ts', name] as const
 const real = (name: string) => ['test/engines/unhealthy-replicas.long.test.ts', name] as const
-const overloaded = (name: string) => ['src/core/routing/overload.test.ts', name] as const
+const overloaded = (name: string) => ['src/core/walk/overload.test.ts', name] as const
 const ONLY_GAINS = overloaded('timed reads: only the statement that gains leaves, and only until the replica has recovered')
 const HALF_POOL = simulated(
   'a request finds no slot while moved transactions hold half of the pool, and then stays on the replicas',
@@ -11,7 +11,7 @@ const HALF_POOL = simulated(
 const NEW_PROCESS = real('PostgreSQL status warns, and a new process knows at once, but leaves the last connection to writes')
 
 export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/routing/moves.ts', [
+  ...mutantsOf('src/core/walk/moves.ts', [
     [
       'request-returns-to-stuck',
       "this.#depart(walk, replica, 'replica-stuck', DECISION_MS)",
@@ -38,7 +38,7 @@ export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
     ['recovery-goes-unseen', '++slow.moves % MOVES_PER_RECHECK === 0', 'false', ONLY_GAINS],
     ['probes-without-limit', 'this.#probes < 1', 'false', overloaded('timed reads: many different reports share a few probes')],
   ]),
-  ...mutantsOf('src/core/routing/overload.ts', [
+  ...mutantsOf('src/core/walk/overload.ts', [
     [
       'every-read-queues-first',
       'SKIP_QUEUE_MS = 2_000',
@@ -85,13 +85,13 @@ export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
       ],
     ],
   ]),
-  ...mutantsOf('src/core/routing/free-slot.ts', [
+  ...mutantsOf('src/core/walk/free-slot.ts', [
     ['moved-reads-fill-pool', 'poolSizeOf(primary) / 2', 'poolSizeOf(primary)', HALF_POOL],
     [
       'read-takes-last-connection',
       '? 1 : 2',
       '? 1 : 1',
-      ['src/core/routing/free-slot.test.ts', 'the last connection is left to writes'],
+      ['src/core/walk/free-slot.test.ts', 'the last connection is left to writes'],
     ],
   ]),
   ...mutantsOf('src/engines/postgres/server/position-query.ts', [

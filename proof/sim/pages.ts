@@ -1,6 +1,6 @@
 /** Pages: one session reads the same keys again and again while they are written. It must never see an older value. */
 import { primary } from '../../src/core/routing/primary.ts'
-import { singleReplica } from '../../src/core/routing/single-replica.ts'
+import { singleReplica } from '../../src/modes/strategies/single-replica.ts'
 import { valuesOf } from './actions.ts'
 import { type Facts, mayMiss } from './excuses.ts'
 import { beginOutside } from './outsiders.ts'

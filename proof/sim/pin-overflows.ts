@@ -1,6 +1,6 @@
 /** Beyond its `maxInFlight`, `sticky()` passes a read to the next rung although the pin holds. That does not break `pins-hold`. */
 import { hasRoomOnPrimary } from '../../src/core/routing/primary.ts'
-import type { Router } from '../../src/core/routing/router.ts'
+import type { Router } from '../../src/core/walk/router.ts'
 
 /** The documented default, which every simulated ladder uses. */
 const MAX_IN_FLIGHT = 64

@@ -2,7 +2,7 @@
 import { DEFAULT_LADDER } from '../../src/core/routing/fastest.ts'
 import type { Ladder } from '../../src/core/routing/ladder.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { singleReplica } from '../../src/core/routing/single-replica.ts'
+import { singleReplica } from '../../src/modes/strategies/single-replica.ts'
 import { valuesOf } from './actions.ts'
 import type { AppSession } from './app-session.ts'
 import { beginOutside } from './outsiders.ts'

@@ -1,15 +1,16 @@
 /** Creates rungs, ladders and write policies from their plans. */
 
-import { notReady, stale } from '../../src/core/routing/degrade.ts'
 import { fastest } from '../../src/core/routing/fastest.ts'
 import type { Ladder, Rung } from '../../src/core/routing/ladder.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { replica } from '../../src/core/routing/replica.ts'
-import { sticky } from '../../src/core/routing/sticky.ts'
-import { wait } from '../../src/core/routing/wait.ts'
-import { appliedOn, type WritePolicy } from '../../src/core/routing/write-policy.ts'
+import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
 import { sessionCache } from '../../src/modes/caches/session-cache.ts'
 import { quorum } from '../../src/modes/quorum/quorum.ts'
+import { appliedOn } from '../../src/modes/strategies/applied-on.ts'
+import { notReady, stale } from '../../src/modes/strategies/degrade.ts'
+import { replica } from '../../src/modes/strategies/replica.ts'
+import { sticky } from '../../src/modes/strategies/sticky.ts'
+import { wait } from '../../src/modes/strategies/wait.ts'
 import type { Random } from './random.ts'
 import type { PolicyPlan, RungPlan } from './schedule.ts'
 

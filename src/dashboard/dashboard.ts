@@ -6,12 +6,12 @@
  * read. The page has a strict content security policy and no inline script, and it inserts all data as text.
  */
 
-import type { Explanation } from '../core/routing/explain.ts'
 import { checkDatabase } from '../core/support/check-database.ts'
 import { CLOCK, number } from '../core/support/kinds.ts'
 import { checkOptions } from '../core/support/options.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
 import type { Observed } from '../database/observed.ts'
+import type { Explanation } from '../modes/strategies/explain.ts'
 import { asset } from './assets.ts'
 import { eventStream } from './event-stream.ts'
 import { Live } from './live.ts'

@@ -6,12 +6,13 @@
 import { DEFAULT_LADDER, fastest } from '../core/routing/fastest.ts'
 import type { Ladder } from '../core/routing/ladder.ts'
 import { primary } from '../core/routing/primary.ts'
-import { replica } from '../core/routing/replica.ts'
-import { sticky } from '../core/routing/sticky.ts'
-import { wait } from '../core/routing/wait.ts'
-import { appliedOn, type WritePolicy } from '../core/routing/write-policy.ts'
+import type { WritePolicy } from '../core/routing/write-policy.ts'
 import { sessionCache } from '../modes/caches/session-cache.ts'
 import { quorum } from '../modes/quorum/quorum.ts'
+import { appliedOn } from '../modes/strategies/applied-on.ts'
+import { replica } from '../modes/strategies/replica.ts'
+import { sticky } from '../modes/strategies/sticky.ts'
+import { wait } from '../modes/strategies/wait.ts'
 
 /** A ladder for reads, together with a policy for acknowledging writes. */
 export interface Preset {

@@ -1,7 +1,7 @@
 /** The entry point `tidemark/hono`: middleware for Hono. */
 import type { Context, MiddlewareHandler } from 'hono'
-import { NotReadyError } from '../core/routing/degrade.ts'
 import { CALLBACK } from '../core/support/kinds.ts'
+import { NotReadyError } from '../modes/strategies/degrade.ts'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, mountExchange } from './exchange.ts'
 import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './frameworks/request-session.ts'
 import { retryAfter } from './frameworks/retry-later.ts'

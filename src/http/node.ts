@@ -1,7 +1,7 @@
 /** The entry point `tidemark/node`: for request listeners of Node's own HTTP servers. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { Server } from 'node:net'
-import { NotReadyError } from '../core/routing/degrade.ts'
+import { NotReadyError } from '../modes/strategies/degrade.ts'
 import type { HttpDatabase, HttpSession } from './exchange.ts'
 import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.ts'
 import { requireSession } from './frameworks/request-session.ts'

@@ -2,9 +2,9 @@
 import { describe, expect, test } from 'vitest'
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
-import { notReady } from '../../src/core/routing/degrade.ts'
-import { replica } from '../../src/core/routing/replica.ts'
 import { redirectToken } from '../../src/http/response/redirect-token.ts'
+import { notReady } from '../../src/modes/strategies/degrade.ts'
+import { replica } from '../../src/modes/strategies/replica.ts'
 import { twoRegions } from '../engines/simulated-regions.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 

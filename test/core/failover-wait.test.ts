@@ -5,8 +5,8 @@ import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import { MAX_FAILOVER_WAITERS } from '../../src/core/execution/failover-wait.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { replica } from '../../src/core/routing/replica.ts'
 import { asWrite } from '../../src/core/write/writes.ts'
+import { replica } from '../../src/modes/strategies/replica.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const WAIT_MS = 10_000

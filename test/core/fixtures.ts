@@ -7,8 +7,8 @@ import type { Served } from '../../src/core/events/outcome.ts'
 import type { Node, NodeConfig } from '../../src/core/node/node.ts'
 import { lineageOf, type Observation } from '../../src/core/position/timeline.ts'
 import type { Rung } from '../../src/core/routing/ladder.ts'
-import type { Router } from '../../src/core/routing/router.ts'
-import { type ReadRequest, Walk } from '../../src/core/routing/walk.ts'
+import type { Router } from '../../src/core/walk/router.ts'
+import { type ReadRequest, Walk } from '../../src/core/walk/walk.ts'
 
 export const SYSTEM = '7000000000000000001'
 export const T1 = lineageOf(SYSTEM, 1)

@@ -1,13 +1,13 @@
 import { describe, expect, test, vi } from 'vitest'
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
-import { notReady, stale } from '../../src/core/routing/degrade.ts'
 import { fastest } from '../../src/core/routing/fastest.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { replica } from '../../src/core/routing/replica.ts'
-import { sticky } from '../../src/core/routing/sticky.ts'
 import { COMMITTED } from '../../src/core/routing/write-policy.ts'
 import { PRESETS } from '../../src/database/presets.ts'
+import { notReady, stale } from '../../src/modes/strategies/degrade.ts'
+import { replica } from '../../src/modes/strategies/replica.ts'
+import { sticky } from '../../src/modes/strategies/sticky.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 
 /** A reader with the guarantee `latest`, and a writer in another process. The primary is `a`. */

@@ -2,11 +2,11 @@
 import { describe, expect, test } from 'vitest'
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
-import { notReady, stale } from '../../src/core/routing/degrade.ts'
 import type { Ladder } from '../../src/core/routing/ladder.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { replica } from '../../src/core/routing/replica.ts'
-import { wait } from '../../src/core/routing/wait.ts'
+import { notReady, stale } from '../../src/modes/strategies/degrade.ts'
+import { replica } from '../../src/modes/strategies/replica.ts'
+import { wait } from '../../src/modes/strategies/wait.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const STALE = stale({ maxLagMs: 60_000 })

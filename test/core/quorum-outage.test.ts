@@ -3,9 +3,9 @@ import { describe, expect, test } from 'vitest'
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import type { SimulatedSession } from '../../proof/simulated/simulated-session.ts'
-import { replica } from '../../src/core/routing/replica.ts'
 import { COMMITTED } from '../../src/core/routing/write-policy.ts'
 import { quorum } from '../../src/modes/quorum/quorum.ts'
+import { replica } from '../../src/modes/strategies/replica.ts'
 import { readInHalves, simulatedWorld } from '../engines/simulated-world.ts'
 
 const IDLE_MS = 30_000

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest'
 import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { replica } from '../../src/core/routing/replica.ts'
-import { wait } from '../../src/core/routing/wait.ts'
+import { replica } from '../../src/modes/strategies/replica.ts'
+import { wait } from '../../src/modes/strategies/wait.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const LOGIN_MS = 4_000

@@ -1,4 +1,4 @@
-/** Stuck and promoted replicas on real servers. `src/core/routing/moves.test.ts` has the times and the back-off. */
+/** Stuck and promoted replicas on real servers. `src/core/walk/moves.test.ts` has the times and the back-off. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createConnection } from 'mysql2/promise'

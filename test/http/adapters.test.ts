@@ -251,7 +251,7 @@ test.each([
 })
 
 test('hono: an error handler of the application that answers NotReadyError otherwise has its way', async () => {
-  const { NotReadyError } = await import('../../src/core/routing/degrade.ts')
+  const { NotReadyError } = await import('../../src/modes/strategies/degrade.ts')
   const app = new Hono().use(onHono.readYourWrites(new TestDatabase()))
   app.get('/', () => {
     throw new NotReadyError(10)

@@ -1,7 +1,7 @@
 /** The table's column in which the presets differ: what happens to a write and its next read while no replica applies it. */
 import { randomUUID } from 'node:crypto'
 import { expect, onTestFinished } from 'vitest'
-import { SESSION_CACHE } from '../../src/core/routing/outcome-of.ts'
+import { SESSION_CACHE } from '../../src/core/walk/outcome-of.ts'
 import type { Tidemark } from '../../src/engines/postgres/index.ts'
 import { NotAppliedError } from '../../src/index.ts'
 import { Author, type Row } from './author.ts'

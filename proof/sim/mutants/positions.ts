@@ -85,7 +85,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a rerouted read goes to any healthy replica, without a fence',
     edits: [
       {
-        file: 'src/core/routing/router.ts',
+        file: 'src/core/walk/router.ts',
         find: 'cluster: this.cluster,\n      fence: request.fence,',
         replace:
           "cluster: Object.assign(this.cluster, { moved: walk?.excluded !== undefined }),\n      fence: walk?.excluded !== undefined ? { kind: 'none' } : request.fence,",
@@ -130,7 +130,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a pin ends when one replica has caught up, not when all have',
     edits: [
       {
-        file: 'src/core/routing/sticky.ts',
+        file: 'src/modes/strategies/sticky.ts',
         find: '(near.length > 0 ? near : replicas).every(',
         replace: '(near.length > 0 ? near : replicas).some(',
       },

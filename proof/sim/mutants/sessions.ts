@@ -129,7 +129,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a write after the switch point of its history is lost without a report',
     edits: [
       {
-        file: 'src/core/routing/outcome-of.ts',
+        file: 'src/core/walk/outcome-of.ts',
         find: "const possiblyLost = fence.kind === 'possibly-lost' ||",
         replace: "const possiblyLost = (fence.kind === 'possibly-lost' && false) ||",
       },

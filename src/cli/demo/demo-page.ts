@@ -1,5 +1,5 @@
 /** The main page of the demo with one primary. Its script fills the panels with pages of the photo application. */
-import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
 import type { PresetName } from '../../database/presets.ts'
 import type { ClusterState } from './backend.ts'
 import { dashboardLinks } from './demo-dashboard.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Outcome } from '../../core/events/outcome.ts'
-import { sticky } from '../../core/routing/sticky.ts'
 import { quorum } from '../../modes/quorum/quorum.ts'
+import { sticky } from '../../modes/strategies/sticky.ts'
 import { explainRead } from './explain-read.ts'
 
 const token = { timeline: '7/1', offset: 160, text: '0/A0' }

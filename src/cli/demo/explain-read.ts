@@ -1,6 +1,6 @@
 import type { Outcome } from '../../core/events/outcome.ts'
 import { PRIMARY_REASONS } from '../../core/events/primary-reason.ts'
-import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
 import { duration } from '../format.ts'
 import type { ReadRoute } from './policies.ts'
 import type { PolicyName } from './scoreboard.ts'

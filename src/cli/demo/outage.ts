@@ -1,8 +1,8 @@
-import { NotReadyError } from '../../core/routing/degrade.ts'
-import { NotServedError } from '../../core/routing/not-served-error.ts'
+import { NotServedError } from '../../core/walk/not-served-error.ts'
 import * as mysql from '../../engines/mysql/driver/driver-errors.ts'
 import { isDriverTimeout, rerouteReasonOf } from '../../engines/postgres/driver/driver-errors.ts'
 import { NoPrimaryError } from '../../engines/postgres/index.ts'
+import { NotReadyError } from '../../modes/strategies/degrade.ts'
 
 /**
  * Returns the reason why the cluster could not serve a visitor's request. During a failover such errors are normal.

@@ -1,5 +1,5 @@
 /** The pages of the photo application, and the parts that the main pages of both demos share. */
-import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
 import { duration } from '../format.ts'
 import { type Html, html } from './html.ts'
 import type { Notice } from './notices.ts'

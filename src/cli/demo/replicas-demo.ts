@@ -1,6 +1,6 @@
 /** The demo of one primary with lagging replicas. */
 
-import { SESSION_CACHE } from '../../core/routing/outcome-of.ts'
+import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
 import type { PresetName } from '../../database/presets.ts'
 import type { ToolEngine } from '../../verify/engines/tool-engine.ts'
 import { count, duration } from '../format.ts'

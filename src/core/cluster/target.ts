@@ -32,3 +32,12 @@ export const ANY_REPLICA: Target = oneOf('any', () => true)
 
 /** A replica in the router's own region. */
 export const NEAR_REPLICA: Target = oneOf('near', (node, cluster) => node.region === cluster.region)
+
+/** Ends a wait when the replica `id` has applied the position. */
+export function replicaTarget(id: string): Target {
+  return {
+    key: `on ${id}`,
+    reached: (cluster, timeline, offset) =>
+      cluster.nodes.some(node => node.id === id && hasPosition(node, cluster, timeline, offset)),
+  }
+}

@@ -11,8 +11,8 @@
  * a request is retried only if the primary has gone or changed since its attempt began, and `lost-executions.ts` limits how often.
  */
 
-import { NotServedError } from '../routing/not-served-error.ts'
 import { untilAborted } from '../time/until-aborted.ts'
+import { NotServedError } from '../walk/not-served-error.ts'
 import { NoPrimaryError } from './errors.ts'
 import type { FailoverWait, PrimaryNeed } from './failover-wait.ts'
 import { isLostExecution, LostExecutions } from './lost-executions.ts'

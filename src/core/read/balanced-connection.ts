@@ -15,8 +15,8 @@ import { isUnfit } from '../node/known-servers.ts'
 import type { Node } from '../node/node.ts'
 import { type Rung, rulesOf } from '../routing/ladder.ts'
 import { Reroute } from '../routing/reroute.ts'
-import type { Walk } from '../routing/walk.ts'
 import { settleWithin } from '../time/settle-within.ts'
+import type { Walk } from '../walk/walk.ts'
 
 const POLL_EVERY_MS = 2_000
 /** One read opens no more new connections than this. */

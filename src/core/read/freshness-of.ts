@@ -5,7 +5,7 @@ import type { ReadNeeds } from '../../modes/sessions/session/request-needs.ts'
 import type { Outcome } from '../events/outcome.ts'
 import { Position } from '../position/position.ts'
 import { entriesOf, type Fence } from '../routing/fence.ts'
-import { SESSION_CACHE } from '../routing/outcome-of.ts'
+import { SESSION_CACHE } from '../walk/outcome-of.ts'
 
 /**
  * The outcome alone is not enough. It also says `eventual` if the read has opted out, or if `stale()` has chosen a replica that

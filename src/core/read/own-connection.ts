@@ -3,7 +3,7 @@
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Gather } from '../routing/ladder.ts'
-import type { ReadRequest } from '../routing/walk.ts'
+import type { ReadRequest } from '../walk/walk.ts'
 import type { Attempt } from './attempt.ts'
 import type { ReadingParts } from './read-request.ts'
 

@@ -8,7 +8,7 @@ import type { Lease } from '../execution/engine.ts'
 import type { Node } from '../node/node.ts'
 import type { Source } from '../node/source.ts'
 import type { Fence } from '../routing/fence.ts'
-import type { Restart, Walk } from '../routing/walk.ts'
+import type { Restart, Walk } from '../walk/walk.ts'
 import type { Attempt, Pass } from './attempt.ts'
 import type { ReadAnswer, ReadForm } from './read-form.ts'
 

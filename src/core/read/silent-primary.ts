@@ -16,7 +16,7 @@ import { isLongSilent } from '../execution/slow-address.ts'
 import { opens } from '../routing/fence.ts'
 import { isReadable } from '../routing/pick-replica.ts'
 import { usesOnlyPrimary } from '../routing/primary.ts'
-import type { Walk } from '../routing/walk.ts'
+import type { Walk } from '../walk/walk.ts'
 import type { ReadingParts, WantedRead } from './read-request.ts'
 
 /** Whether the read now treats the primary as stopped. */

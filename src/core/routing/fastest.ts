@@ -19,8 +19,7 @@ import { lagLimitsFor } from '../node/lag-limits.ts'
 import type { Node } from '../node/node.ts'
 import { checkOptions } from '../support/options.ts'
 import { defineRung, type Ladder, type Rung, type Situation, type Step } from './ladder.ts'
-import { isFull } from './moves.ts'
-import { isReadable, pickReplica } from './pick-replica.ts'
+import { isFull, isReadable, pickReplica, REPLICA_OPTIONS, type ReplicaOptions } from './pick-replica.ts'
 import {
   hasDefaultLimits,
   PRIMARY_OPTIONS,
@@ -29,7 +28,6 @@ import {
   slotLimits,
   usablePrimary,
 } from './primary.ts'
-import { REPLICA_OPTIONS, type ReplicaOptions } from './replica.ts'
 import { LATEST_WAIT_MS } from './wait-allowance.ts'
 
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */

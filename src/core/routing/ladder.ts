@@ -8,28 +8,8 @@
  * **Example.** With `[replica(), wait(), primary()]`, no replica has Ann's write yet. So `replica()` passes, `wait()` waits
  * 50 ms in vain, and `primary()` serves.
  *
- * **Read in this order:** `fence.ts`, this file, `router.ts`, `fastest.ts`. Each other rung has a file of its name.
- *
- * - **Monotonic reads** need an upper bound of what a read has shown. A standby's replay position is
- *   none, because a commit becomes visible earlier (`read-bound.ts`). A standby without a WAL receiver names no
- *   timeline, so the read runs elsewhere (`read-form.ts`). **Known limit:** in a transaction, or
- *   without a primary, its last known timeline counts, which a split brain can make wrong.
- * - **`fastest()`** compares measured round trips, queues and replica delays (`core/routing/fastest.ts`).
- *   A wrong guess at most doubles the time. The expected wait uses the recent delay as well as the
- *   backlog: a replica with a constant delay has few bytes to replay.
- * - **Polls** come ten times a second while replicas are behind, or while there is no primary
- *   (`core/cluster/monitor.ts`). While a read waits, a replica is asked once a round trip, or at 1/32 of
- *   its delay. The primary is never asked faster, since that slows writes.
- * - **`sticky()`** stores no pins: the token's timeline names the node. It holds until *every* replica
- *   has the write, since the next read may go to any.
- * - **Quorums** intersect also while nodes join and leave (`modes/quorum/quorum.ts`). A read asks each
- *   node on the connection that will carry it (`modes/quorum/gather.ts`). It also checks the fence,
- *   because a node may have lost data. With `remoteApply`, Tidemark still counts for itself: the server
- *   may count standbys that are not in the list of nodes.
- * - **Scopes:** a read needs its scopes' marks and the mark for everything (`modes/sessions/token/scope.ts`,
- *   `statement/catalog/table-scopes.ts`). Collisions and folding only ever ask for more.
- * - **The session cache** serves a value only if its position includes the fence
- *   (`modes/caches/session-cache.ts`, `modes/caches/own-values.ts`).
+ * **Read in this order:** `fence.ts`, this file, `fastest.ts`, which is the default's only rung, and `walk/router.ts`. The rungs of
+ * other strategies are in `modes/strategies`, each in a file of its name.
  */
 
 import type { Cluster } from '../cluster/cluster.ts'

@@ -2,8 +2,21 @@
 
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Node } from '../node/node.ts'
+import { number } from '../support/kinds.ts'
+import type { Kinds } from '../support/options.ts'
 import { type Fence, opens } from './fence.ts'
 import type { Situation } from './ladder.ts'
+
+export interface ReplicaOptions {
+  /**
+   * The replication lag, in milliseconds, above which a replica counts as too stale. Such a replica serves only if all
+   * others are too stale as well and the primary has no free slot. The freshest one then serves, and the outcome has
+   * `tooOld: true`. Default: too stale after 10 000, and the primary takes over reads after 30 000.
+   */
+  readonly maxLagMs?: number
+}
+
+export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 0 }) }
 
 /** Limits the choice of a replica. */
 export interface Choice {
@@ -79,3 +92,5 @@ export function isBetter(a: Node, b: Node, region: string | undefined, preferred
   // them would leave a node without reads.
   return a.health.latencyMs < b.health.latencyMs * 0.75 - 0.25
 }
+
+export const isFull = (node: Node): boolean => (node.freeConnections() ?? 1) <= 0

@@ -3,11 +3,11 @@
 import type { AuthorityStatus } from '../../core/cluster/authority.ts'
 import type { FrequentWrite, PrimaryStatement } from '../../core/events/primary-statements.ts'
 import type { Stats } from '../../core/events/stats.ts'
-import type { Explanation } from '../../core/routing/explain.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import type { ExplainOptions } from '../../database/explain-next-read.ts'
 import type { SessionOptions, Tokens } from '../../modes/sessions/session/session.ts'
 import type { Audience } from '../../modes/sessions/store/audience.ts'
+import type { Explanation } from '../../modes/strategies/explain.ts'
 import type { RoutingOptions } from './options/routing-options.ts'
 import type { Canary, CanaryOptions } from './tables/canary.ts'
 

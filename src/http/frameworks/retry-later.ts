@@ -1,5 +1,5 @@
 /** Turns a `NotReadyError` into an HTTP response with status 503. */
-import { NotReadyError } from '../../core/routing/degrade.ts'
+import { NotReadyError } from '../../modes/strategies/degrade.ts'
 
 /** The properties of an error from which Express, Koa and Fastify build their response. */
 interface HttpError {

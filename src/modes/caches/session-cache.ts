@@ -19,11 +19,11 @@ import type { ScopeId } from '../../core/position/scope-id.ts'
 import { isPresent } from '../../core/routing/fence.ts'
 import { type CacheEntry, defineRung, type Rung } from '../../core/routing/ladder.ts'
 import { pickReplica } from '../../core/routing/pick-replica.ts'
-import { RecentWriters } from '../../core/routing/recent-writers.ts'
 import { MAX_ENTRIES, number } from '../../core/support/kinds.ts'
 import { checkOptions } from '../../core/support/options.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
 import { type Clock, systemClock, type Timer } from '../../core/time/clock.ts'
+import { RecentWriters } from './recent-writers.ts'
 
 const DEFAULT_TTL_MS = 10_000
 

@@ -2,8 +2,8 @@
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Monitor } from '../../core/cluster/monitor.ts'
 import type { FencePosition } from '../../core/routing/fence.ts'
-import type { Router } from '../../core/routing/router.ts'
 import type { Clock } from '../../core/time/clock.ts'
+import type { Router } from '../../core/walk/router.ts'
 import type { Ceiling } from '../order/bookmark.ts'
 
 export interface CommitWaitContext {

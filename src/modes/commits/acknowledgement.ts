@@ -8,9 +8,9 @@ import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Monitor } from '../../core/cluster/monitor.ts'
 import { publish } from '../../core/events/events.ts'
 import type { Position } from '../../core/position/position.ts'
-import type { Router } from '../../core/routing/router.ts'
 import { NotAppliedError, termsOf, type WritePolicy } from '../../core/routing/write-policy.ts'
 import type { Clock } from '../../core/time/clock.ts'
+import type { Router } from '../../core/walk/router.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'
 
 export interface AcknowledgementContext {

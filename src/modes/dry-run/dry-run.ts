@@ -5,7 +5,7 @@
  * **Example.** With `useReplicas: false`, 37 of 100 reads get the reason `replicas-off`. The log says that replicas could serve
  * 37%, and why the others would stay on the primary.
  *
- * **Read in this order:** `routing/replicas-off.ts`, which predicts each read, this file, `lag-sampler.ts`, and
+ * **Read in this order:** `replicas-off.ts`, which predicts each read, this file, `lag-sampler.ts`, and
  * `dry-run-result.ts`.
  */
 import { listen } from '../../core/events/events.ts'

@@ -2,7 +2,7 @@
 import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import type { FencePosition } from '../../core/routing/fence.ts'
-import type { Requester } from '../../core/routing/walk.ts'
+import type { Requester } from '../../core/walk/walk.ts'
 import { FailedWaits } from '../sessions/session/failed-waits.ts'
 
 /**

@@ -18,11 +18,12 @@
  *
  * **Known limit.** A failover may lose what the caller has seen. For a replica that is ahead of the primary, see `latest/held-commits.ts`.
  */
+
+import { replicaTarget } from '../../core/cluster/target.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
 import { entriesOf, type Fence, type FencePosition, splitPosition } from '../../core/routing/fence.ts'
-import { replicaTarget } from '../../core/routing/single-replica.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { CommitWaitContext, PrimaryPositions } from '../commit-wait/context.ts'
 import { type Bookmark, type Ceiling, neededOn, type Seen } from './bookmark.ts'

@@ -6,12 +6,12 @@ import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/
 import type { ReadOptions, SimulatedSession } from '../../../proof/simulated/simulated-session.ts'
 import { sendRead } from '../../../proof/simulated/statements.ts'
 import { simulatedWorld } from '../../../test/engines/simulated-world.ts'
-import { notReady } from '../../core/routing/degrade.ts'
 import { fastest } from '../../core/routing/fastest.ts'
 import { defineRung, rulesOf } from '../../core/routing/ladder.ts'
 import { primary } from '../../core/routing/primary.ts'
-import { replica } from '../../core/routing/replica.ts'
-import { singleReplica } from '../../core/routing/single-replica.ts'
+import { notReady } from '../strategies/degrade.ts'
+import { replica } from '../strategies/replica.ts'
+import { singleReplica } from '../strategies/single-replica.ts'
 
 const ALONE = [{ id: 'a' }, { id: 'b' }]
 const BALANCED = [{ id: 'a' }, { id: 'reader', balanced: true }]

@@ -35,7 +35,7 @@ import { type Ladders, ladderFor, type WantedRead } from '../../core/read/read-r
 import { entriesOf, type Fence, opens, splitPosition } from '../../core/routing/fence.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
 import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../../core/routing/primary.ts'
-import type { FenceChange, Raise, Walk } from '../../core/routing/walk.ts'
+import type { FenceChange, Raise, Walk } from '../../core/walk/walk.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { Bookmark, type Ceiling, neededOn, type Seen } from './bookmark.ts'

@@ -13,11 +13,11 @@ import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import type { SeparatePool, Share } from '../../core/fairness/pool-shares.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { ReadingParts } from '../../core/read/read-request.ts'
-import { isFull } from '../../core/routing/moves.ts'
+import { isFull } from '../../core/routing/pick-replica.ts'
 import { isForReplicasOnly, type ReadPlacement } from '../../core/routing/replicas-only.ts'
 
 /**
- * The pool's default time limit has ended a wait in a queue that advances (`routing/overload.ts`). The whole quorum starts again.
+ * The pool's default time limit has ended a wait in a queue that advances (`walk/overload.ts`). The whole quorum starts again.
  * If the read kept its other connections and went to the end of this queue, the reads ahead of it could be waiting for those.
  */
 export class StillQueued extends Error {}

@@ -4,7 +4,7 @@ import type { Node } from '../../core/node/node.ts'
 import type { ConnectingStep } from '../../core/read/own-connection.ts'
 import type { ReadingParts } from '../../core/read/read-request.ts'
 import type { Fence } from '../../core/routing/fence.ts'
-import type { ReadRequest } from '../../core/routing/walk.ts'
+import type { ReadRequest } from '../../core/walk/walk.ts'
 import { gatherFreshest } from './gather.ts'
 import { QuorumConnections } from './quorum-connections.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { markConnectError } from '../../core/execution/connect-errors.ts'
-import { NotServedError } from '../../core/routing/not-served-error.ts'
+import { NotServedError } from '../../core/walk/not-served-error.ts'
 import { connectFailureOf } from './connect-failure.ts'
 
 const failureOf = (error: unknown) => connectFailureOf(error, ({ message }) => message === 'timeout')

@@ -1,6 +1,6 @@
 import { isConnectError } from '../../core/execution/connect-errors.ts'
 import { NoPrimaryError } from '../../core/execution/errors.ts'
-import { NotServedError } from '../../core/routing/not-served-error.ts'
+import { NotServedError } from '../../core/walk/not-served-error.ts'
 
 /** Why a statement got no connection. */
 export interface ConnectFailure {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { lineageOf, type Observation } from '../../core/position/timeline.ts'
 import { primary } from '../../core/routing/primary.ts'
-import { replica } from '../../core/routing/replica.ts'
+import { replica } from '../../modes/strategies/replica.ts'
 import type { ContractCase } from './contract-case.ts'
 import type { Stage } from './stage.ts'
 

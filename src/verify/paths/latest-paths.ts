@@ -4,8 +4,8 @@
  */
 import type { Ladder } from '../../core/routing/ladder.ts'
 import { primary } from '../../core/routing/primary.ts'
-import { replica } from '../../core/routing/replica.ts'
-import { wait } from '../../core/routing/wait.ts'
+import { replica } from '../../modes/strategies/replica.ts'
+import { wait } from '../../modes/strategies/wait.ts'
 import type { Client, Path } from '../path.ts'
 import { plainWriter } from './control-paths.ts'
 import type { PathContext } from './path-context.ts'

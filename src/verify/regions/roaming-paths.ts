@@ -1,9 +1,9 @@
 /** Test users who write in one region, and immediately read in the next one. */
 import { primary } from '../../core/routing/primary.ts'
-import { replica } from '../../core/routing/replica.ts'
-import { wait } from '../../core/routing/wait.ts'
 import type { PostgresSession, Tidemark } from '../../engines/postgres/index.ts'
 import type { SessionOptions } from '../../modes/sessions/session/session.ts'
+import { replica } from '../../modes/strategies/replica.ts'
+import { wait } from '../../modes/strategies/wait.ts'
 import type { Client, Path, Place, Seen, Written } from '../path.ts'
 import { controlClient } from '../paths/control-paths.ts'
 import { byPool, bySession, byTransaction, readBy, type Way, writeBy } from '../paths/session-client.ts'

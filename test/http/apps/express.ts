@@ -1,7 +1,7 @@
 import { createServer } from 'node:http'
 import express from 'express'
-import { NotReadyError } from '../../../src/core/routing/degrade.ts'
 import * as onExpress from '../../../src/http/express.ts'
+import { NotReadyError } from '../../../src/modes/strategies/degrade.ts'
 import { closing, gated, listening, pause, running, type StartApp, USER } from './app.ts'
 
 export const startExpress: StartApp = async (db, options) => {

@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream'
 import Fastify from 'fastify'
-import { NotReadyError } from '../../../src/core/routing/degrade.ts'
 import * as onFastify from '../../../src/http/fastify.ts'
+import { NotReadyError } from '../../../src/modes/strategies/degrade.ts'
 import { gated, running, type StartApp, USER, untilSent } from './app.ts'
 
 export const startFastify: StartApp = async (db, options) => {

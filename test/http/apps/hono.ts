@@ -2,8 +2,8 @@ import type { Server, ServerResponse } from 'node:http'
 import { serve } from '@hono/node-server'
 import { Hono } from 'hono'
 import { stream } from 'hono/streaming'
-import { NotReadyError } from '../../../src/core/routing/degrade.ts'
 import * as onHono from '../../../src/http/hono.ts'
+import { NotReadyError } from '../../../src/modes/strategies/degrade.ts'
 import { closing, gated, pause, running, type StartApp, USER, untilSent } from './app.ts'
 
 export const startHono: StartApp = async (db, options) => {

@@ -1,8 +1,8 @@
 import { createServer, type IncomingMessage } from 'node:http'
 import { PassThrough } from 'node:stream'
 import Koa from 'koa'
-import { NotReadyError } from '../../../src/core/routing/degrade.ts'
 import * as onKoa from '../../../src/http/koa.ts'
+import { NotReadyError } from '../../../src/modes/strategies/degrade.ts'
 import { closing, gated, listening, running, type StartApp, USER, untilSent } from './app.ts'
 
 export const startKoa: StartApp = async (db, options) => {

@@ -7,8 +7,8 @@ import { type SimulatedDatabase, simulatedDatabase } from '../../../proof/simula
 import type { SimulatedSession } from '../../../proof/simulated/simulated-session.ts'
 import { Simulation } from '../../../proof/simulated/simulation.ts'
 import { primary } from '../../../src/core/routing/primary.ts'
-import { replica } from '../../../src/core/routing/replica.ts'
 import { tokenExchange } from '../../../src/http/exchange.ts'
+import { replica } from '../../../src/modes/strategies/replica.ts'
 import { SECRET } from '../fixtures.ts'
 
 export const MINUTE = 60_000

@@ -1,4 +1,4 @@
-/** Full pools and a slow replica, on real servers. `src/core/routing/overload.test.ts` has the times and the shares. */
+/** Full pools and a slow replica, on real servers. `src/core/walk/overload.test.ts` has the times and the shares. */
 import { setImmediate as tick } from 'node:timers/promises'
 import pg from 'pg'
 import { startProxy } from 'tidemark/proxy'

@@ -1,8 +1,8 @@
 /** Nodes that restart, crash, fall silent or are cut off under load: nobody misses a write, nobody hangs, and they are used again. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { singleReplica } from '../../../src/core/routing/single-replica.ts'
 import type { Tidemark } from '../../../src/engines/postgres/index.ts'
 import { primary, replica } from '../../../src/index.ts'
+import { singleReplica } from '../../../src/modes/strategies/single-replica.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openWaiting, until } from '../../support/database.ts'
 import { failure, type Load, load, settled, type Tally } from '../../support/failover.ts'

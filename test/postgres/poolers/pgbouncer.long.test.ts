@@ -8,7 +8,6 @@ import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { DEFAULT_LADDER } from '../../../src/core/routing/fastest.ts'
-import { singleReplica } from '../../../src/core/routing/single-replica.ts'
 import { destroy } from '../../../src/engines/postgres/driver/driver.ts'
 import {
   type PostgresSession,
@@ -19,6 +18,7 @@ import {
 import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
 import { tokenExchange } from '../../../src/http/index.ts'
 import type { Events } from '../../../src/index.ts'
+import { singleReplica } from '../../../src/modes/strategies/single-replica.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until } from '../../support/database.ts'
 import { failure } from '../../support/failover.ts'

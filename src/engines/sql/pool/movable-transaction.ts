@@ -11,8 +11,8 @@
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
-import { NotServedError } from '../../../core/routing/not-served-error.ts'
 import { takesSnapshot } from '../../../core/transaction/transaction-steps.ts'
+import { NotServedError } from '../../../core/walk/not-served-error.ts'
 import { asksForReplica } from '../statement/classified.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import type { ClientStatement, Effect, SqlHeldConnection } from './held-connection.ts'

@@ -9,9 +9,9 @@ import { acquireFrom } from '../../../core/execution/acquire-from.ts'
 import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
 import type { ExecutionContext } from '../../../core/execution/execution-context.ts'
 import type { Node } from '../../../core/node/node.ts'
-import { NotServedError } from '../../../core/routing/not-served-error.ts'
 import { isReadable } from '../../../core/routing/pick-replica.ts'
 import { untilAborted } from '../../../core/time/until-aborted.ts'
+import { NotServedError } from '../../../core/walk/not-served-error.ts'
 import { sideOfNode } from '../options/side-of-node.ts'
 
 type Context<L extends Lease> = Pick<

@@ -5,7 +5,7 @@
  * the replicas lag. So such a statement ignores its session, and stays with the read pool's addresses (`lag-check.ts`).
  */
 import type { Scope } from '../../../core/execution/execution-context.ts'
-import { replica } from '../../../core/routing/replica.ts'
+import { replica } from '../../../modes/strategies/replica.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlStatement } from '../statement/classified.ts'
 

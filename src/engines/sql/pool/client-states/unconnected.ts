@@ -1,5 +1,5 @@
-import { NotReadyError } from '../../../../core/routing/degrade.ts'
-import { NotServedError } from '../../../../core/routing/not-served-error.ts'
+import { NotServedError } from '../../../../core/walk/not-served-error.ts'
+import { NotReadyError } from '../../../../modes/strategies/degrade.ts'
 import { runsAnywhere } from '../../statement/classified.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import type { ClientStatement } from '../held-connection.ts'

@@ -1,10 +1,11 @@
 /** The rung `sticky()`: after a write, the session reads from the node that took the write. */
-import { number, oneOf } from '../support/kinds.ts'
-import { checkOptions, type Kinds } from '../support/options.ts'
-import { type Fence, opens } from './fence.ts'
-import { defineRung, type Rung, type Situation } from './ladder.ts'
-import { isReadable, pickReplica } from './pick-replica.ts'
-import { hasRoomOnPrimary, usablePrimary } from './primary.ts'
+
+import { type Fence, opens } from '../../core/routing/fence.ts'
+import { defineRung, type Rung, type Situation } from '../../core/routing/ladder.ts'
+import { isReadable, pickReplica } from '../../core/routing/pick-replica.ts'
+import { hasRoomOnPrimary, usablePrimary } from '../../core/routing/primary.ts'
+import { number, oneOf } from '../../core/support/kinds.ts'
+import { checkOptions, type Kinds } from '../../core/support/options.ts'
 
 export interface StickyOptions {
   /**

@@ -1,6 +1,6 @@
 import type { Caller, Leave } from '../fairness/fair-queue.ts'
 import type { Node } from '../node/node.ts'
-import type { Cached, Gather, Rung } from './ladder.ts'
+import type { Cached, Gather, Rung } from '../routing/ladder.ts'
 
 /** The next destination of a read: a node, the freshest of several nodes, or the user's own cached value. */
 export interface Stop {

@@ -4,9 +4,9 @@ import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
 import type { ReadOptions } from '../../../proof/simulated/simulated-session.ts'
 import { simulatedWorld } from '../../../test/engines/simulated-world.ts'
-import { fastest } from './fastest.ts'
-import { primary } from './primary.ts'
-import { replica } from './replica.ts'
+import { replica } from '../../modes/strategies/replica.ts'
+import { fastest } from '../routing/fastest.ts'
+import { primary } from '../routing/primary.ts'
 
 const ALONE = [{ id: 'a' }, { id: 'b' }]
 const BALANCED = [{ id: 'a' }, { id: 'reader', balanced: true }]

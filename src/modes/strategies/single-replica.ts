@@ -1,6 +1,6 @@
 /** A ladder that reads from one given replica only. */
-import { hasPosition, type Target } from '../cluster/target.ts'
-import { defineRung, type Ladder, type Rung, rulesOf, type Step } from './ladder.ts'
+import { replicaTarget } from '../../core/cluster/target.ts'
+import { defineRung, type Ladder, type Rung, rulesOf, type Step } from '../../core/routing/ladder.ts'
 import { replica } from './replica.ts'
 import { wait } from './wait.ts'
 
@@ -22,13 +22,4 @@ function restrictTo(id: string, rung: Rung): Rung {
       return step?.kind === 'wait' ? { ...step, target: replicaTarget(id) } : step
     },
   })
-}
-
-/** Ends a wait when the replica `id` has applied the position. */
-export function replicaTarget(id: string): Target {
-  return {
-    key: `on ${id}`,
-    reached: (cluster, timeline, offset) =>
-      cluster.nodes.some(node => node.id === id && hasPosition(node, cluster, timeline, offset)),
-  }
 }

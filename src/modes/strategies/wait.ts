@@ -1,8 +1,9 @@
 /** The rung `wait()`: waits for a replica to apply the session's writes. */
-import { MAX_TIMER_MS, number } from '../support/kinds.ts'
-import { checkOptions } from '../support/options.ts'
-import { defineRung, type Rung, type Vain } from './ladder.ts'
-import { isReadable } from './pick-replica.ts'
+
+import { defineRung, type Rung, type Vain } from '../../core/routing/ladder.ts'
+import { isReadable } from '../../core/routing/pick-replica.ts'
+import { MAX_TIMER_MS, number } from '../../core/support/kinds.ts'
+import { checkOptions } from '../../core/support/options.ts'
 
 /** No replica is expected to catch up in time. */
 const VAIN: Vain = Object.freeze({ kind: 'vain' })

@@ -3,12 +3,12 @@ import { expect, test } from 'vitest'
 import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
 import { simulatedWorld } from '../../../test/engines/simulated-world.ts'
+import { notReady } from '../../modes/strategies/degrade.ts'
+import { replica } from '../../modes/strategies/replica.ts'
+import { wait } from '../../modes/strategies/wait.ts'
 import type { RouteOptions } from '../read/read-options.ts'
-import { notReady } from './degrade.ts'
-import { fastest } from './fastest.ts'
-import { primary } from './primary.ts'
-import { replica } from './replica.ts'
-import { wait } from './wait.ts'
+import { fastest } from '../routing/fastest.ts'
+import { primary } from '../routing/primary.ts'
 
 const REPORT = { on: 'replica' } as const
 

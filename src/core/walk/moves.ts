@@ -20,12 +20,12 @@ import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Leave } from '../fairness/fair-queue.ts'
 import { LAG_DEFAULTS } from '../node/lag-limits.ts'
 import type { Node } from '../node/node.ts'
+import { type Rung, rulesOf, type Situation } from '../routing/ladder.ts'
+import { isFull, isTooOld } from '../routing/pick-replica.ts'
+import { fallsBackToPrimary, usablePrimary } from '../routing/primary.ts'
 import type { Clock } from '../time/clock.ts'
 import { MovedSlots } from './free-slot.ts'
-import { type Rung, rulesOf, type Situation } from './ladder.ts'
 import { NotServedError } from './not-served-error.ts'
-import { isTooOld } from './pick-replica.ts'
-import { fallsBackToPrimary, usablePrimary } from './primary.ts'
 import type { Stop } from './stop.ts'
 import type { ReadRequest, Requester, Walk } from './walk.ts'
 
@@ -46,8 +46,6 @@ interface Router {
   stopAt(walk: Walk, rung: Rung, node: Node): Stop
   notServed(walk: Walk): Error
 }
-
-export const isFull = (node: Node): boolean => (node.freeConnections() ?? 1) <= 0
 
 export class Moves {
   readonly slots = new MovedSlots()

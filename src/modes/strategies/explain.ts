@@ -3,14 +3,14 @@
  * tries each rung against the router's present knowledge of the cluster.
  */
 
-import type { Node } from '../node/node.ts'
-import { Position } from '../position/position.ts'
-import { readablePosition } from '../position/readable-position.ts'
-import { entriesOf, type Fence, opens } from './fence.ts'
-import { type Gather, type Ladder, type Rung, rulesOf, type Situation, type Step } from './ladder.ts'
-import { usesPrimary } from './primary.ts'
-import type { Router } from './router.ts'
-import { type ReadRequest, Walk } from './walk.ts'
+import type { Node } from '../../core/node/node.ts'
+import { Position } from '../../core/position/position.ts'
+import { readablePosition } from '../../core/position/readable-position.ts'
+import { entriesOf, type Fence, opens } from '../../core/routing/fence.ts'
+import { type Gather, type Ladder, type Rung, rulesOf, type Situation, type Step } from '../../core/routing/ladder.ts'
+import { usesPrimary } from '../../core/routing/primary.ts'
+import type { Router } from '../../core/walk/router.ts'
+import { type ReadRequest, Walk } from '../../core/walk/walk.ts'
 
 export interface Explanation {
   /** Which server would serve the read, or the error. If that depends on a wait, the answer also says what happens otherwise. */

@@ -1,7 +1,7 @@
 /** Remembers when users last wrote in this process, so that a session can tell whether another one has written beside it. */
 
-import { RecentMap } from '../support/recent-map.ts'
-import type { Clock } from '../time/clock.ts'
+import { RecentMap } from '../../core/support/recent-map.ts'
+import type { Clock } from '../../core/time/clock.ts'
 
 /** A user is forgotten only after this many others have written, which few requests outlast. */
 const MAX_USERS = 10_000

@@ -21,9 +21,9 @@
  */
 import type { Leave } from '../fairness/fair-queue.ts'
 import type { Node } from '../node/node.ts'
-import { type Rung, rulesOf, type Situation } from './ladder.ts'
-import { usesPrimary } from './primary.ts'
-import { isForReplicasOnly } from './replicas-only.ts'
+import { type Rung, rulesOf, type Situation } from '../routing/ladder.ts'
+import { usesPrimary } from '../routing/primary.ts'
+import { isForReplicasOnly } from '../routing/replicas-only.ts'
 import type { ReadRequest } from './walk.ts'
 
 /** Without a pool size, as in the proxy, the primary counts as full at this many requests in progress. */

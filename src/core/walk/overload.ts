@@ -28,10 +28,10 @@
 import { inBackground } from '../context/in-background.ts'
 import type { Node } from '../node/node.ts'
 import type { StatementKey } from '../node/read-times.ts'
+import { rulesOf } from '../routing/ladder.ts'
+import { usesPrimary } from '../routing/primary.ts'
+import { isForReplicasOnly, type ReadPlacement } from '../routing/replicas-only.ts'
 import type { Clock, Timer } from '../time/clock.ts'
-import { rulesOf } from './ladder.ts'
-import { usesPrimary } from './primary.ts'
-import { isForReplicasOnly, type ReadPlacement } from './replicas-only.ts'
 
 /** A queue ages in steps. So a blocked event loop counts as one step, however long it is. */
 const STEP_MS = 100

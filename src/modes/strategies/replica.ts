@@ -1,21 +1,9 @@
 /** The rung `replica()`: reads from a replica that has the session's writes. */
 
-import { lagLimitsFor } from '../node/lag-limits.ts'
-import { number } from '../support/kinds.ts'
-import { checkOptions, type Kinds } from '../support/options.ts'
-import { defineRung, type Rung } from './ladder.ts'
-import { pickReplica } from './pick-replica.ts'
-
-export interface ReplicaOptions {
-  /**
-   * The replication lag, in milliseconds, above which a replica counts as too stale. Such a replica serves only if all
-   * others are too stale as well and the primary has no free slot. The freshest one then serves, and the outcome has
-   * `tooOld: true`. Default: too stale after 10 000, and the primary takes over reads after 30 000.
-   */
-  readonly maxLagMs?: number
-}
-
-export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 0 }) }
+import { lagLimitsFor } from '../../core/node/lag-limits.ts'
+import { defineRung, type Rung } from '../../core/routing/ladder.ts'
+import { pickReplica, REPLICA_OPTIONS, type ReplicaOptions } from '../../core/routing/pick-replica.ts'
+import { checkOptions } from '../../core/support/options.ts'
 
 /**
  * Serves from a replica that satisfies the fence. Among several it prefers, in this order:

@@ -7,10 +7,10 @@ import type { Share } from '../fairness/pool-shares.ts'
 import type { Node } from '../node/node.ts'
 import type { StatementKey } from '../node/read-times.ts'
 import type { Guarantee } from '../position/guarantee.ts'
-import type { Fence } from './fence.ts'
-import type { CacheEntry, Ladder, Rung } from './ladder.ts'
-import type { ReadCost } from './read-cost.ts'
-import type { WaitAllowance } from './wait-allowance.ts'
+import type { Fence } from '../routing/fence.ts'
+import type { CacheEntry, Ladder, Rung } from '../routing/ladder.ts'
+import type { ReadCost } from '../routing/read-cost.ts'
+import type { WaitAllowance } from '../routing/wait-allowance.ts'
 
 /** How often one read may move on to another node after a failure, or be woken in vain. This bounds the work of one read. */
 export const MAX_REROUTES = 8

@@ -4,10 +4,10 @@ import type { Cluster } from '../cluster/cluster.ts'
 import { Position } from '../position/position.ts'
 import { readablePosition } from '../position/readable-position.ts'
 import { isLater } from '../position/timeline.ts'
+import { entriesOf, type Fence } from '../routing/fence.ts'
+import { rulesOf } from '../routing/ladder.ts'
+import { fallsBackToPrimary } from '../routing/primary.ts'
 import { TidemarkError } from '../support/errors.ts'
-import { entriesOf, type Fence } from './fence.ts'
-import { rulesOf } from './ladder.ts'
-import { fallsBackToPrimary } from './primary.ts'
 import type { Walk } from './walk.ts'
 
 /** No server could serve the read. The message says what the read needed, and why each server could not provide it. */

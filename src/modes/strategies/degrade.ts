@@ -2,13 +2,13 @@
  * Two rungs for a read that no node can serve with the session's guarantee: `stale` serves older data, `notReady`
  * ends the read with an error that tells when to retry. Neither is in the default ladder.
  */
-import type { Node } from '../node/node.ts'
-import { isObject } from '../support/describe-value.ts'
-import { TidemarkError } from '../support/errors.ts'
-import { number } from '../support/kinds.ts'
-import { checkOptions } from '../support/options.ts'
-import { defineRung, type Rung } from './ladder.ts'
-import { isReadable } from './pick-replica.ts'
+import type { Node } from '../../core/node/node.ts'
+import { defineRung, type Rung } from '../../core/routing/ladder.ts'
+import { isReadable } from '../../core/routing/pick-replica.ts'
+import { isObject } from '../../core/support/describe-value.ts'
+import { TidemarkError } from '../../core/support/errors.ts'
+import { number } from '../../core/support/kinds.ts'
+import { checkOptions } from '../../core/support/options.ts'
 
 const DEFAULT_RETRY_AFTER_MS = 1_000
 /** A chain of causes may be circular. */

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { clusterAt } from '../../../test/core/fixtures.ts'
 import { WaitingRoom } from '../cluster/waiting-room.ts'
+import { DEFAULT_LADDER } from '../routing/fastest.ts'
+import { NO_FENCE } from '../routing/fence.ts'
 import { VirtualClock } from '../time/virtual-clock.ts'
-import { DEFAULT_LADDER } from './fastest.ts'
-import { NO_FENCE } from './fence.ts'
 import { Router } from './router.ts'
 import type { ReadRequest } from './walk.ts'
 

@@ -3,8 +3,8 @@
 import type { Cluster } from '../cluster/cluster.ts'
 import { type Caller, FairQueue, type HasRoom, hasFairShare, type Leave } from '../fairness/fair-queue.ts'
 import { isTokenless } from '../position/guarantee.ts'
+import { limitsPrimary, usesPrimary } from '../routing/primary.ts'
 import type { Clock } from '../time/clock.ts'
-import { limitsPrimary, usesPrimary } from './primary.ts'
 import type { ReadRequest } from './walk.ts'
 
 const NOBODY = 'nobody in particular'

@@ -1,14 +1,14 @@
 /** The option `useReplicas: false`: the primary serves every read, and the outcome says whether a replica could have. */
 
-import type { PrimaryReason } from '../events/primary-reason.ts'
-import { isReadPool } from '../fairness/pool-shares.ts'
-import { opens } from './fence.ts'
-import { type Ladder, rulesOf } from './ladder.ts'
-import { isReadable } from './pick-replica.ts'
-import { fallsBackToPrimary, primary, usesOnlyPrimary } from './primary.ts'
-import type { Router } from './router.ts'
-import { LATEST_WAIT_MS } from './wait-allowance.ts'
-import type { ReadRequest } from './walk.ts'
+import type { PrimaryReason } from '../../core/events/primary-reason.ts'
+import { isReadPool } from '../../core/fairness/pool-shares.ts'
+import { opens } from '../../core/routing/fence.ts'
+import { type Ladder, rulesOf } from '../../core/routing/ladder.ts'
+import { isReadable } from '../../core/routing/pick-replica.ts'
+import { fallsBackToPrimary, primary, usesOnlyPrimary } from '../../core/routing/primary.ts'
+import { LATEST_WAIT_MS } from '../../core/routing/wait-allowance.ts'
+import type { Router } from '../../core/walk/router.ts'
+import type { ReadRequest } from '../../core/walk/walk.ts'
 
 /** See `LagSampler`. */
 export interface SampledLag {

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest'
 import { SimulatedCluster } from '../../../proof/simulated/cluster.ts'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.ts'
 import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.ts'
-import { fastest } from './fastest.ts'
-import { replica } from './replica.ts'
+import { replica } from '../../modes/strategies/replica.ts'
+import { fastest } from '../routing/fastest.ts'
 
 async function opened(readMs: Record<string, number>, options: Partial<SimulatedDatabaseConfig> = {}) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
