@@ -8,17 +8,18 @@ import { recurringWarnings } from '../core/events/recurring-warnings.ts'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../core/execution/engine.ts'
 import { LostWriteDetector } from '../core/execution/lost-write-detector.ts'
 import type { Node } from '../core/node/node.ts'
-import type { Notices } from '../core/notices/notices.ts'
+import { describeLongWait } from '../core/notices/long-wait.ts'
 import type { Ladder } from '../core/routing/ladder.ts'
 import type { WritePolicy } from '../core/routing/write-policy.ts'
 import type { Clock } from '../core/time/clock.ts'
 import type { Watch } from '../core/topology/watch.ts'
 import { Router } from '../core/walk/router.ts'
 import { SessionCaches } from '../modes/caches/session-cache.ts'
-import { describeLongWait, explainFullPool } from '../modes/commit-wait/full-pool.ts'
+import { commitWaitParts } from '../modes/commit-wait/commit-wait-parts.ts'
+import { explainFullPool } from '../modes/commit-wait/full-pool.ts'
 import type { Regions } from '../modes/regions/regions.ts'
-import { commitWaitParts } from './commit-wait-parts.ts'
-import { DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.ts'
+import type { LostWrites } from '../modes/sessions/notices/lost-writes.ts'
+import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.ts'
 import { Executor } from './executor.ts'
 import type { OffloadReports } from './offload-reports.ts'
 
@@ -37,7 +38,7 @@ interface ExecutorParts<S extends NodeSpec, N extends EngineNode<Lease>> {
   readonly monitor: Monitor
   readonly waitingRoom: WaitingRoom
   readonly watch: Watch
-  readonly notices: Notices
+  readonly lostWrites: LostWrites
   readonly reports: OffloadReports
   readonly isRemoteRegion: boolean
   /** As configured, even while the replicas are off. */
@@ -52,14 +53,15 @@ export function createExecutor<L extends Lease, S extends NodeSpec, N extends En
   config: DatabaseConfig,
   parts: ExecutorParts<S, N>,
 ): Executor<L, N> {
-  const { engine, nodes, cluster, clock, log, monitor, waitingRoom, watch, notices, reports, isRemoteRegion } = parts
+  const { engine, nodes, cluster, clock, log, monitor, waitingRoom, watch, reports, isRemoteRegion } = parts
+  const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
   const router = new Router(cluster, waitingRoom, clock)
   const warnOfPool = recurringWarnings(cluster.name, log, 'full-pool')
   router.writeQuorum = parts.writeQuorum
   router.overload.warn = message => log.warn(message)
-  cluster.onLongWait = waitedMs => warnOfPool(describeLongWait(waitedMs, executor.commitWait))
+  cluster.onLongWait = waitedMs => warnOfPool(describeLongWait(waitedMs, executor.commitWait?.isHolding === true))
 
-  const shared = { cluster, clock, ladder: () => executor.context.ladder, log, monitor, waitingRoom }
+  const shared = { cluster, clock, ladder: () => executor.context.ladder, log, monitor, waitingRoom, pollTimeoutMs }
   const executor: Executor<L, N> = new Executor({
     engine,
     cluster,
@@ -72,15 +74,15 @@ export function createExecutor<L extends Lease, S extends NodeSpec, N extends En
     guarantee: config.guarantee,
     ...parts.routing,
     writePolicy: parts.writePolicy,
-    ...(!isRemoteRegion && commitWaitParts(config, engine.entries, nodes, shared)),
+    ...(!isRemoteRegion && commitWaitParts(commitWaitMsOf(config), engine.entries, nodes, shared)),
     onFullPool: error => explainFullPool(error, executor.commitWait, warnOfPool),
     sampledLag: () => reports.dryRun?.sampler,
     lostWrites: config.lostWrites ?? 'reissue',
     // A read in a remote region has the local one to fall back on.
     failoverWaitMs: isRemoteRegion ? 0 : config.failoverWaitMs,
-    pollTimeoutMs: config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
+    pollTimeoutMs,
     latestByTable: config.latestByTable,
-    onLostWrite: (session, position) => notices.lostWrites.add(session, position),
+    onLostWrite: (session, position) => parts.lostWrites.add(session, position),
     floodPerSecond: config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
     warn: message => log.warn(message),
     log,

@@ -6,59 +6,50 @@
  * **Example.** `tidemark({ primary, replicas })` makes one `Database`. It starts the monitor, and `db.pool.query()` ends in
  * its executor.
  *
- * **Read in this order:** `database-config.ts`, `public-database.ts`, this file, `create-executor.ts`, `executor.ts`,
- * `watch.ts`, and `notices.ts`.
+ * **Read in this order:** `database-config.ts`, `public-database.ts`, this file, `create-executor.ts` and `executor.ts`.
  */
 
-import type { AuthorityFollower, AuthorityStatus } from '../core/cluster/authority.ts'
+import type { AuthorityStatus } from '../core/cluster/authority.ts'
 import { Cluster } from '../core/cluster/cluster.ts'
-import { Monitor } from '../core/cluster/monitor.ts'
 import { PrimarySamples } from '../core/cluster/primary-samples.ts'
 import { WaitingRoom } from '../core/cluster/waiting-room.ts'
-import { inBackground } from '../core/context/in-background.ts'
 import { OperatorLog } from '../core/events/operator-log.ts'
 import { recurringWarnings } from '../core/events/recurring-warnings.ts'
 import { type Stats, StatsCollector } from '../core/events/stats.ts'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../core/execution/engine.ts'
-import { SILENT_AFTER } from '../core/failover/choose-primary.ts'
 import { lagLimitsOf } from '../core/node/lag-limits.ts'
-import type { Node } from '../core/node/node.ts'
+import type { AdviceHost } from '../core/notices/advice.ts'
 import { FailoverLosses } from '../core/notices/failover-losses.ts'
 import type { LowOffloadNotice } from '../core/notices/low-offload.ts'
 import { Notices } from '../core/notices/notices.ts'
-import { pollAgainIfSilent } from '../core/notices/start-checks.ts'
 import { type Ladder, rulesOf } from '../core/routing/ladder.ts'
 import type { WritePolicy } from '../core/routing/write-policy.ts'
 import { ConfigurationError } from '../core/support/errors.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
-import { Decisions } from '../core/topology/decisions.ts'
-import { followAuthority } from '../core/topology/follow-authority.ts'
-import { Membership } from '../core/topology/membership.ts'
-import { Watch } from '../core/topology/watch.ts'
+import { Topology } from '../core/topology/topology.ts'
 import { outOfSync } from '../modes/commit-wait/out-of-sync.ts'
-import type { DryRunHost } from '../modes/dry-run/dry-run.ts'
 import type { DryRunResult } from '../modes/dry-run/dry-run-result.ts'
 import { withoutReplicas } from '../modes/dry-run/replicas-off.ts'
 import { checkQuorums } from '../modes/quorum/quorum.ts'
 import type { RegionRows } from '../modes/regions/region-rows.ts'
 import { type OtherRegion, Regions } from '../modes/regions/regions.ts'
+import { type ExplainOptions, explainNextRead } from '../modes/sessions/explain-next-read.ts'
 import { isAppliedByReadable } from '../modes/sessions/fences/floors.ts'
 import type { CurrentWork } from '../modes/sessions/fences/pending-shares.ts'
-import { IgnoredTokens } from '../modes/sessions/session/ignored-tokens.ts'
+import { SessionNotices } from '../modes/sessions/notices/session-notices.ts'
 import type { Session, SessionContext } from '../modes/sessions/session/session.ts'
 import type { Audience } from '../modes/sessions/store/audience.ts'
 import type { MarkRow } from '../modes/sessions/store/store-mark.ts'
 import type { TokenStore } from '../modes/sessions/store/token-store.ts'
 import { TokenCodec } from '../modes/sessions/token/codec.ts'
+import { secretOf } from '../modes/sessions/token/secret-of.ts'
 import type { Explanation } from '../modes/strategies/explain.ts'
 import { type ConnectedStore, connectStore } from './connect-store.ts'
 import { createExecutor } from './create-executor.ts'
 import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.ts'
 import type { Executor } from './executor.ts'
-import { type ExplainOptions, explainNextRead } from './explain-next-read.ts'
 import { type NodeStatus, statusOf } from './node-status.ts'
 import { OffloadReports } from './offload-reports.ts'
-import { secretOf } from './secret-of.ts'
 import { shareWrites } from './share-writes.ts'
 
 export type { ExplainOptions }
@@ -70,23 +61,18 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly clock: Clock
   readonly log: OperatorLog
   /** To be set before the start. */
-  dryRunHost: DryRunHost | undefined
+  adviceHost: AdviceHost | undefined
   readonly #isRemoteRegion: boolean
   readonly #codec: TokenCodec
   readonly #missSecret: (() => void) | undefined
-  readonly #ignoredTokens: IgnoredTokens
   readonly #config: DatabaseConfig
-  readonly #authority: AuthorityFollower | undefined
   readonly #ladder: Ladder
-  readonly #monitor: Monitor
+  readonly #topology: Topology<S, N>
   readonly #notices: Notices
+  readonly #sessionNotices: SessionNotices
   readonly #samples: PrimarySamples
   readonly #waitingRoom: WaitingRoom
-  readonly #watch: Watch
   readonly #stats: StatsCollector
-  readonly #byNode: Map<Node, N>
-  readonly #decisions: Decisions
-  readonly #membership: Membership<S, N>
   readonly #reports: OffloadReports
   #usesReplicas: boolean
   #store: ConnectedStore | undefined
@@ -112,50 +98,37 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#missSecret = missSecret
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
     this.cluster.lagLimits = lagLimitsOf(ladder.map(rulesOf))
-    this.#ignoredTokens = new IgnoredTokens(this.log)
+    this.#sessionNotices = new SessionNotices(this.cluster, clock, this.log)
     this.#notices = new Notices(this.cluster, clock, this.log, isRemoteRegion)
     this.#reports = new OffloadReports(config)
     this.#samples = new PrimarySamples(this.cluster, clock)
     this.#stats = new StatsCollector(this.cluster.name)
     this.#waitingRoom = new WaitingRoom(this.cluster, clock, { maxWaiting: config.maxWaiting ?? DATABASE_DEFAULTS.maxWaiting })
-    this.#byNode = new Map(specs.map(spec => [this.cluster.node(spec.id), engine.connect(spec, this.cluster)]))
-    this.#decisions = new Decisions(this.cluster, this.#byNode, clock, message => this.warn(message))
-    const probe = (id: string, timeoutMs: number) => inBackground(() => this.#byNode.get(this.cluster.node(id))!.probe(timeoutMs))
-    const { pollIntervalMs = DATABASE_DEFAULTS.pollIntervalMs, pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
-    this.#watch = new Watch({
-      clock,
-      idleAfterMs: config.idleAfterMs ?? DATABASE_DEFAULTS.idleAfterMs,
-      polledEveryMs: pollIntervalMs + pollTimeoutMs,
-      look: () => inBackground(() => this.#resume()),
-      isNeeded: () => this.#needsWatch,
-    })
-
-    this.#monitor = new Monitor(this.cluster, this.#waitingRoom, probe, clock, {
-      pollIntervalMs,
-      pollTimeoutMs,
-      goesOn: () => this.#watch.goesOn(),
-      onRest: node => {
-        this.#inSync?.rest()
-        this.#byNode.get(node)?.rest?.()
-      },
-      wake: () => void this.#watch.begin(),
-      accessTo: node => this.#byNode.get(node),
-    })
-
-    this.#membership = new Membership({
-      engine,
-      cluster: this.cluster,
-      monitor: this.#monitor,
-      byNode: this.#byNode,
-      ladder,
-      writePolicy,
-      warn: message => this.warn(message),
-    })
-
-    const { authority } = engine
-    this.#authority = authority && followAuthority(authority, this, this.#monitor, pollTimeoutMs)
+    this.#topology = this.#createTopology(engine, specs)
     this.executor = this.#createExecutor(engine, isRemoteRegion)
     if (!isRemoteRegion) this.#reportLosses()
+  }
+
+  #createTopology(engine: Engine<S, N>, specs: readonly S[]): Topology<S, N> {
+    const { cluster, clock, log, writePolicy } = this
+    return new Topology({
+      engine,
+      specs,
+      cluster,
+      clock,
+      log,
+      writePolicy,
+      notices: this.#notices,
+      waitingRoom: this.#waitingRoom,
+      pollIntervalMs: this.#config.pollIntervalMs ?? DATABASE_DEFAULTS.pollIntervalMs,
+      pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
+      idleAfterMs: this.#config.idleAfterMs ?? DATABASE_DEFAULTS.idleAfterMs,
+      checkMembers: (members, acknowledged) => checkQuorums(this.#ladder, writePolicy, members, acknowledged),
+      isClosed: () => this.#closed !== undefined,
+      isBusy: () => this.executor.isBusy,
+      onRest: () => this.#inSync?.rest(),
+      onResume: () => this.#inSync?.start(),
+    })
   }
 
   #reportLosses(): void {
@@ -179,14 +152,14 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   #createExecutor(engine: Engine<S, N>, isRemoteRegion: boolean): Executor<L, N> {
     return createExecutor<L, S, N>(this.#config, {
       engine,
-      nodes: this.#byNode,
+      nodes: this.#topology.byNode,
       cluster: this.cluster,
       clock: this.clock,
       log: this.log,
-      monitor: this.#monitor,
+      monitor: this.#topology.monitor,
       waitingRoom: this.#waitingRoom,
-      watch: this.#watch,
-      notices: this.#notices,
+      watch: this.#topology.watch,
+      lostWrites: this.#sessionNotices.lostWrites,
       reports: this.#reports,
       isRemoteRegion,
       ladder: this.#ladder,
@@ -194,38 +167,6 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       routing: this.#routing,
       writeQuorum: () => this.acknowledgedBy,
     })
-  }
-
-  /**
-   * Whether this process must go on polling the servers, even without new requests. There are three reasons:
-   *
-   * - A read waits, or a connection is in use. The connection must be cut when another server becomes the primary.
-   * - A problem has just begun or ended, and the operator may have to be told.
-   * - The choice of a new primary is not complete.
-   */
-  get #needsWatch(): boolean {
-    const isUsed = this.#waitingRoom.size > 0 || this.executor.isBusy
-    const isChoicePending = this.cluster.isContested || (this.#authority === undefined && this.cluster.appointed !== undefined)
-    return isUsed || this.#notices.isPending || isChoicePending || this.#decisions.isPending
-  }
-
-  /** Asks all servers for their state, after this process has not asked them for a while. Never rejects. */
-  async #resume(): Promise<void> {
-    if (this.#closed !== undefined) return
-    this.#notices.resume()
-    try {
-      const polled = this.#pollAll()
-      await Promise.all([polled, this.#authority?.start(polled.catch(() => {}))])
-      if (this.#closed === undefined) await this.#inSync?.start()
-    } catch (error) {
-      this.warn('could not poll the servers after an idle period', error)
-    }
-  }
-
-  /** Asks every node for its state. If a server was promoted, asks again until it is clear which one is the primary. */
-  async #pollAll(): Promise<void> {
-    await this.#monitor.start()
-    for (let polls = 1; polls < SILENT_AFTER && this.cluster.isContested; polls++) await this.#monitor.refresh()
   }
 
   get sessions(): SessionContext {
@@ -236,7 +177,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       guarantee: this.#config.guarantee,
       hasCommitWait: this.executor.commitWait !== undefined,
       missSecret: this.#missSecret,
-      ignoredTokens: this.#ignoredTokens,
+      ignoredTokens: this.#sessionNotices.ignoredTokens,
       stored: this.#store?.stored,
       sharedWrites: this.#store?.sharedWrites,
       latestPosition: () => this.executor.positions.latest(),
@@ -252,16 +193,16 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   get nodes(): readonly N[] {
-    return this.#membership.nodes
+    return this.#topology.membership.nodes
   }
 
   /** The minimum number of servers, including the primary, that have applied a write when it is acknowledged. */
   get acknowledgedBy(): number {
-    return this.#membership.acknowledgedBy
+    return this.#topology.membership.acknowledgedBy
   }
 
   status(): NodeStatus[] {
-    const { ageMs } = this.#watch
+    const { ageMs } = this.#topology.watch
     const now = this.clock.now() - ageMs
     const regionLag = this.#regions?.lagMeters.flatMap(meter => meter.lag ?? []) ?? []
     const subscriber = this.cluster.primary ?? this.cluster.nodes[0]
@@ -273,9 +214,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     }))
   }
 
-  /** Whether this process has stopped polling the servers, because no request has come for a while. See `watch.ts`. */
+  /** Whether this process has stopped polling the servers, because no request has come for a while. See `topology/watch.ts`. */
   get isIdle(): boolean {
-    return this.#watch.ageMs > 0
+    return this.#topology.watch.ageMs > 0
   }
 
   /**
@@ -283,12 +224,12 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
    * rejects.
    */
   async wake(): Promise<void> {
-    await this.#watch.begin()
+    await this.#topology.watch.begin()
   }
 
   /** The state of the system that chooses the primary, such as Patroni. `undefined`: Tidemark chooses itself. */
   get authority(): AuthorityStatus | undefined {
-    return this.#authority?.status
+    return this.#topology.authority
   }
 
   stats(): Stats {
@@ -312,7 +253,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   #beginDryRun(): void {
-    if (!this.#usesReplicas && this.#mayReport) this.#reports.beginDryRun(this, this.#monitor, this.executor.context.commitWaitMs)
+    if (!this.#usesReplicas && this.#mayReport)
+      this.#reports.beginDryRun(this, this.#topology.monitor, this.executor.context.commitWaitMs)
   }
 
   get #mayReport(): boolean {
@@ -328,7 +270,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   explain(token: string | undefined, options: ExplainOptions = {}): Explanation {
     const { cluster, router, regions, ladder } = this.executor.context
     const sessions = { ...this.sessions, hasRegions: this.executor.context.regions !== undefined }
-    return explainNextRead(token, options, { cluster, router, regions, sessions, ladder, ageMs: this.#watch.ageMs })
+    return explainNextRead(token, options, { cluster, router, regions, sessions, ladder, ageMs: this.#topology.watch.ageMs })
   }
 
   keepPositionsIn(store: TokenStore): void {
@@ -359,20 +301,17 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   async start(patient = false): Promise<void> {
     this.beginCounting()
     checkQuorums(this.#ladder, this.writePolicy, this.cluster)
-    const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = this.#config
-    await (patient ? this.#pollAll() : pollAgainIfSilent(() => this.#pollAll(), this.cluster, this.clock, pollTimeoutMs))
-    // Closed while the servers were asked, as in a short program. Their silence means nothing then.
-    if (this.#closed !== undefined) return
+    const hasStarted = await this.#topology.start(patient)
+    if (!hasStarted) return
 
-    await this.#membership.mergeTwins()
-    await this.#authority?.start()
     this.#notices.logProblems(patient)
     this.#reports.dryRun?.announce()
     this.#store?.stored.start()
     this.#store?.expiry.start()
     this.#notices.start(() => this.#usesReplicas, this.#ladder, this.#config.guarantee)
+    this.#sessionNotices.start()
     if (this.#mayReport) this.#reports.startLatestNotices(this, () => this.#usesReplicas)
-    this.#decisions.start()
+    this.#topology.decisions.start()
     if (this.#inSync === undefined || this.#closed !== undefined) return
 
     await this.#inSync.start()
@@ -383,12 +322,12 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     await this.wake()
     // After the wait: `close` ends only the connections of nodes that have joined before it.
     if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no server can be added')
-    await this.#membership.add(spec)
+    await this.#topology.membership.add(spec)
   }
 
   async removeNode(name: string): Promise<void> {
     await this.wake()
-    await this.#membership.remove(name)
+    await this.#topology.membership.remove(name)
   }
 
   /**
@@ -411,10 +350,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   usePrimary(name: string | undefined): void {
-    const chosen = name === undefined ? undefined : this.#membership.find(name)
-    void this.wake()
-    if (this.#authority === undefined) this.cluster.appoint(chosen, true)
-    else this.#authority.overrule(chosen)
+    this.#topology.usePrimary(name)
   }
 
   close(): Promise<void> {
@@ -440,14 +376,14 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const held = this.#store?.stored.drain()
     if (held !== undefined) await held
 
-    this.#monitor.stop()
+    this.#topology.stop()
     this.#notices.close()
+    this.#sessionNotices.close()
     this.#reports.closeLatestNotices()
     this.#inSync?.close()
     this.#store?.stored.close()
     this.#regions?.ownLog.close()
     this.#store?.expiry.stop()
-    this.#authority?.stop()
     this.#waitingRoom.close()
     this.executor.failover.close()
     this.executor.context.caches.close()

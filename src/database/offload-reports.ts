@@ -4,10 +4,11 @@ import type { Cluster } from '../core/cluster/cluster.ts'
 import type { Monitor } from '../core/cluster/monitor.ts'
 import type { OperatorLog } from '../core/events/operator-log.ts'
 import type { Stats } from '../core/events/stats.ts'
+import type { AdviceHost } from '../core/notices/advice.ts'
 import { LatestNotices } from '../core/notices/latest-notices.ts'
 import type { LowOffloadNotice } from '../core/notices/low-offload.ts'
 import type { Clock } from '../core/time/clock.ts'
-import { DryRun, type DryRunHost } from '../modes/dry-run/dry-run.ts'
+import { DryRun } from '../modes/dry-run/dry-run.ts'
 import { dryRunLogOf } from '../modes/dry-run/dry-run-log.ts'
 import type { DatabaseConfig } from './database-config.ts'
 
@@ -15,7 +16,7 @@ interface Reported {
   readonly cluster: Cluster
   readonly clock: Clock
   readonly log: OperatorLog
-  readonly dryRunHost: DryRunHost | undefined
+  readonly adviceHost: AdviceHost | undefined
   readonly executor: { readonly logObstacle: string | undefined }
   stats(): Stats
 }
@@ -36,7 +37,7 @@ export class OffloadReports {
 
   startLatestNotices(database: Reported, usesReplicas: () => boolean): void {
     if (this.#config.guarantee !== 'latest') return
-    const { cluster, clock, log, dryRunHost: host } = database
+    const { cluster, clock, log, adviceHost: host } = database
     const facts = { reads: () => database.stats().reads, logObstacle: () => database.executor.logObstacle, usesReplicas }
     this.#latestNotices ??= new LatestNotices({ cluster, clock, log, host, ...facts })
   }
@@ -53,7 +54,7 @@ export class OffloadReports {
       commitWaitMs,
       log: dryRunLogOf(this.#config.name, this.#config.logger),
       guarantee: this.#config.guarantee,
-      host: database.dryRunHost,
+      host: database.adviceHost,
       reads: () => database.stats().reads,
     })
   }

@@ -166,7 +166,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const stopWatching = watchUnusedReplicas(database, unusedReplicasMs)
   const statements = new LRUCache<string, PrimaryStatements>({ max: MAX_LOGINS, memoMethod: () => new PrimaryStatements() })
   const remedies = deferBegin ? undefined : { transaction: 'Remove --no-defer-begin, which keeps them on the primary.' }
-  database.dryRunHost = { isProxy: true, remedies, statements: () => [...statements.values()].flatMap(each => each.top()) }
+  database.adviceHost = { isProxy: true, remedies, statements: () => [...statements.values()].flatMap(each => each.top()) }
   const failures = new Map<string, number>()
 
   const context: Context = {

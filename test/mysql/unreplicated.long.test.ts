@@ -1,9 +1,9 @@
 /** Rows that a replica lacks although it has every GTID. */
 import mysql from 'mysql2/promise'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { MIN_READS } from '../../src/core/notices/describe-reasons.ts'
 import { mysqlAdmin } from '../../src/engines/mysql/admin/mysql-admin.ts'
 import type { Tidemark } from '../../src/engines/mysql/index.ts'
-import { MIN_READS } from '../../src/modes/dry-run/dry-run-result.ts'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.ts'
 import { until } from '../support/database.ts'
 import { inside } from '../support/inside.ts'

@@ -1,5 +1,6 @@
-/** What a dry run's result says about the reads that would stay on the primary. */
+/** What the log says about reads that stay on the primary, in a dry run or when replicas are underused. */
 import type { PrimaryReason } from '../events/primary-reason.ts'
+import type { Listed } from '../events/primary-statements.ts'
 
 export interface Advice {
   /** Continues a sentence that begins with a share of the reads, such as "7%". */
@@ -11,6 +12,14 @@ export interface Advice {
 
 /** An engine's replacements for remedies that do not fit it. */
 export type Remedies = Readonly<Partial<Record<PrimaryReason, string>>>
+
+/** What only the SQL library or the proxy knows. */
+export interface AdviceHost {
+  readonly isProxy: boolean
+  readonly remedies?: Remedies | undefined
+  /** The reads with the most time on the primary since the database was opened. */
+  statements(): readonly Listed[]
+}
 
 /** With `latest`, any lag beyond a few milliseconds costs offload, and another mode is usually the easier cure. */
 export const BEHIND_WITH_LATEST: Advice = Object.freeze({

@@ -2,13 +2,14 @@
  * Notices when replication lag, or one statement, keeps most reads on the primary for minutes. With the guarantee `latest`
  * every answer is still right then, so nothing else would tell a team that its replicas are idle.
  */
-import type { DryRunHost } from '../../modes/dry-run/dry-run.ts'
-import { describeReasons, MIN_READS, percent, type ReadSums, readsSince } from '../../modes/dry-run/dry-run-result.ts'
+
 import type { OperatorLog } from '../events/operator-log.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Listed } from '../events/primary-statements.ts'
 import type { ReadCounts } from '../events/read-time.ts'
 import { HYSTERESIS_DEFAULTS, Hysteresis } from '../time/hysteresis.ts'
+import type { AdviceHost } from './advice.ts'
+import { describeReasons, MIN_READS, percent, type ReadSums, readsSince } from './describe-reasons.ts'
 
 /** Shares are measured over at least this time, and over at least `MIN_READS` reads. */
 const WINDOW_MS = 60_000
@@ -28,7 +29,7 @@ export interface LowOffloadNotice {
 
 export interface LowOffloadParts {
   readonly log: Pick<OperatorLog, 'info' | 'warn'>
-  readonly host: DryRunHost | undefined
+  readonly host: AdviceHost | undefined
   /** The counts since the database was opened. */
   reads(): ReadCounts
   /** Why reads cannot go by table, with the remedy. */

@@ -4,7 +4,6 @@
  */
 
 import type { Cluster } from '../cluster/cluster.ts'
-import { listen } from '../events/events.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import type { Node } from '../node/node.ts'
 import type { Unsubscribe } from '../node/node-list.ts'
@@ -12,18 +11,11 @@ import type { Guarantee } from '../position/guarantee.ts'
 import { type Ladder, rulesOf } from '../routing/ladder.ts'
 import { usesPrimary } from '../routing/primary.ts'
 import type { Clock } from '../time/clock.ts'
-import { LostWrites } from './lost-writes.ts'
 import { Outages } from './outages.ts'
 import { Primaries } from './primaries.ts'
 import { logProblems } from './start-checks.ts'
 
-const CLOCKS_DIFFER =
-  "tokens seem to come from the future, so the clocks of the application's hosts differ by more than a minute. Synchronize them with NTP"
-/** The pause between two log lines about clocks. Milliseconds. */
-const CLOCKS_PAUSE_MS = 3_600_000
-
 export class Notices {
-  readonly lostWrites: LostWrites
   readonly #cluster: Cluster
   readonly #clock: Clock
   readonly #log: OperatorLog
@@ -39,7 +31,6 @@ export class Notices {
     this.#clock = clock
     this.#log = log
     this.#isRemoteRegion = isRemoteRegion
-    this.lostWrites = new LostWrites(cluster, clock, message => log.warn(message))
   }
 
   /** Whether a problem has begun or ended too recently for a log line. Until the line is due, the nodes must be polled. */
@@ -67,25 +58,12 @@ export class Notices {
 
     // No timer is needed. While requests run, nodes are asked at least every `pollIntervalMs`, and this is called after
     // each answer or failure.
-    const stopLooking = this.#cluster.onChange(node => {
+    this.#stop = this.#cluster.onChange(node => {
       if (this.#cluster.isIncomplete) return
-      const now = this.#clock.now()
       this.#logLimitation(node)
       primaries.update(node)
-      outages.update(node, now)
-      this.lostWrites.update(now)
+      outages.update(node, this.#clock.now())
     })
-
-    const stopListening = listen(this.#cluster.name, {
-      'tidemark:token-rejected': ({ reason }) => {
-        if (reason === 'from-the-future') this.#log.every(CLOCKS_PAUSE_MS, 'clock-skew', CLOCKS_DIFFER)
-      },
-    })
-
-    this.#stop = () => {
-      stopLooking()
-      stopListening()
-    }
   }
 
   #logLimitation(node: Node): void {
@@ -98,9 +76,7 @@ export class Notices {
     this.#log.warn(`${node.id} ${line}`)
   }
 
-  /** Stops, and logs the lost writes that were counted but not logged yet. */
   close(): void {
     this.#stop?.()
-    this.lostWrites.flush()
   }
 }

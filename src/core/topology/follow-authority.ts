@@ -5,26 +5,24 @@ import type { Monitor } from '../cluster/monitor.ts'
 import type { EngineNode } from '../execution/engine.ts'
 import type { Clock } from '../time/clock.ts'
 
-interface Followed {
+interface FollowerParts {
   readonly cluster: Cluster
   readonly clock: Clock
-  readonly nodes: readonly EngineNode[]
-  warn(message: string): void
+  readonly monitor: Monitor
+  readonly pollTimeoutMs: number
+  readonly warn: (message: string) => void
 }
 
 export function followAuthority(
   authority: Authority,
-  database: Followed,
-  monitor: Monitor,
-  timeoutMs: number,
+  { cluster, clock, monitor, pollTimeoutMs: timeoutMs, warn }: FollowerParts,
+  members: { readonly nodes: readonly EngineNode[] },
 ): AuthorityFollower {
-  const { cluster, clock } = database
   const refresh = () => {
     // The address of a server may lead to another one by now.
-    for (const node of database.nodes) node.renewProbe?.()
+    for (const node of members.nodes) node.renewProbe?.()
     return monitor.refresh()
   }
 
-  const warn = (message: string) => database.warn(message)
   return new AuthorityFollower(authority, { cluster, clock, timeoutMs, refresh, warn, isIdle: () => monitor.isResting })
 }

@@ -1,24 +1,30 @@
 /** Lets servers join and leave a database while everything runs. */
 
-import { checkQuorums } from '../../modes/quorum/quorum.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
 import type { Engine, EngineNode, NodeSpec } from '../execution/engine.ts'
 import type { Node } from '../node/node.ts'
 import { skippedNodeWarning } from '../notices/start-checks.ts'
-import type { Ladder } from '../routing/ladder.ts'
 import { type WritePolicy, writeQuorumOf } from '../routing/write-policy.ts'
 import { describeValue } from '../support/describe-value.ts'
 import { ConfigurationError } from '../support/errors.ts'
 
-export interface MembershipContext<S extends NodeSpec, N extends EngineNode> {
+/** What the strategy requires of the set of servers. */
+export interface MemberRules {
+  readonly writePolicy: WritePolicy | undefined
+  /**
+   * Throws `ConfigurationError` if the strategy cannot work with these nodes. Each earlier write is on at least `acknowledged`
+   * of them.
+   */
+  checkMembers(members: Pick<Cluster, 'nodes'>, acknowledged?: number): void
+}
+
+export interface MembershipContext<S extends NodeSpec, N extends EngineNode> extends MemberRules {
   readonly engine: Pick<Engine<S, N>, 'connect' | 'authority'>
   readonly cluster: Cluster
   readonly monitor: Monitor
   /** The engine's access to each node. */
   readonly byNode: Map<Node, N>
-  readonly ladder: Ladder
-  readonly writePolicy: WritePolicy | undefined
   readonly warn: (message: string) => void
 }
 
@@ -50,7 +56,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
   }
 
   async add(spec: S): Promise<void> {
-    const { engine, cluster, monitor, byNode, ladder, writePolicy, warn } = this.#context
+    const { engine, cluster, monitor, byNode, checkMembers, warn } = this.#context
     if (cluster.nodes.some(({ id }) => id === spec.id))
       throw new ConfigurationError(`a server called "${spec.id}" already exists`)
 
@@ -58,7 +64,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     const acknowledged = this.acknowledgedBy
     const node = cluster.add(spec)
     try {
-      checkQuorums(ladder, writePolicy, cluster, acknowledged)
+      checkMembers(cluster, acknowledged)
       const target = engine.connect(spec, cluster)
       byNode.set(node, target)
       this.nodes = [...this.nodes, target]
@@ -83,7 +89,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
    * with {@link ConfigurationError} when too few nodes remain for a quorum.
    */
   async mergeTwins(): Promise<void> {
-    const { cluster, ladder, writePolicy, warn } = this.#context
+    const { cluster, checkMembers, warn } = this.#context
     const closing: Promise<void>[] = []
     for (const dropped of cluster.nodes.filter(({ twinOf }) => twinOf !== undefined)) {
       const kept = dropped.twinOf!
@@ -92,11 +98,11 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     }
     if (closing.length === 0) return
     await Promise.all(closing)
-    checkQuorums(ladder, writePolicy, cluster)
+    checkMembers(cluster)
   }
 
   async remove(name: string): Promise<void> {
-    const { engine, cluster, byNode, ladder, writePolicy, warn } = this.#context
+    const { engine, cluster, byNode, checkMembers, warn } = this.#context
     const node = this.find(name)
     if (node === cluster.primary && node.usable) {
       throw new ConfigurationError(`${name} is the primary; promote another server before you remove it`)
@@ -111,7 +117,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
 
     const rest = cluster.nodes.filter(each => each !== node)
     // One copy of each write may leave with the node.
-    checkQuorums(ladder, writePolicy, { nodes: rest }, Math.max(0, this.acknowledgedBy - 1))
+    checkMembers({ nodes: rest }, Math.max(0, this.acknowledgedBy - 1))
     const { declaredPrimary } = byNode.get(node)!.spec
     await this.#drop(node)
     if (declaredPrimary)

@@ -55,7 +55,7 @@ export function assemble<T extends DatabaseTypes>(
     hasStore: 'store' in config && config.store !== undefined,
   }
   const remedies = dryRunRemedies(dialect.dryRunRemedies, configured)
-  database.dryRunHost = {
+  database.adviceHost = {
     isProxy: false,
     get remedies() {
       return { ...remedies, ...statements.remedies }

@@ -13,11 +13,12 @@ import { Histogram } from '../../core/events/histogram.ts'
 import type { OperatorLog } from '../../core/events/operator-log.ts'
 import type { Listed } from '../../core/events/primary-statements.ts'
 import type { ReadCounts } from '../../core/events/read-time.ts'
-import type { Remedies } from '../../core/notices/advice.ts'
+import type { AdviceHost } from '../../core/notices/advice.ts'
+import { MIN_READS, readsSince } from '../../core/notices/describe-reasons.ts'
 import type { Guarantee } from '../../core/position/guarantee.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
 import type { Timer } from '../../core/time/clock.ts'
-import { type DryRunResult, dryRunResult, MIN_READS, readsSince } from './dry-run-result.ts'
+import { type DryRunResult, dryRunResult } from './dry-run-result.ts'
 import { LagSampler, type LagSamplerParts } from './lag-sampler.ts'
 
 const CHECK_AFTER_MS = 60_000
@@ -27,18 +28,10 @@ const SAMPLE_EVERY_MS = 1_000
 const ANNOUNCEMENT =
   'Replicas are off, so the primary serves every read. After a minute of traffic, Tidemark logs how many they could serve.'
 
-/** What only the SQL library or the proxy knows. */
-export interface DryRunHost {
-  readonly isProxy: boolean
-  readonly remedies?: Remedies | undefined
-  /** The reads with the most time on the primary since the database was opened. */
-  statements(): readonly Listed[]
-}
-
 export interface DryRunParts extends LagSamplerParts {
   readonly log: Pick<OperatorLog, 'info'>
   readonly guarantee: Guarantee | undefined
-  readonly host: DryRunHost | undefined
+  readonly host: AdviceHost | undefined
   /** The counts since the database was opened. */
   reads(): ReadCounts
 }

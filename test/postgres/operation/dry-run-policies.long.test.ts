@@ -1,7 +1,7 @@
 /** What a dry run predicts and advises for transactions that set their user, and then read under row-level security. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { MIN_READS } from '../../../src/modes/dry-run/dry-run-result.ts'
+import { MIN_READS } from '../../../src/core/notices/describe-reasons.ts'
 import { startProxy } from '../../../src/proxy/in-process.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openWaiting } from '../../support/database.ts'

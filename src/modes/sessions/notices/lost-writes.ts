@@ -4,10 +4,10 @@
  * tells their number.
  */
 
-import type { Cluster } from '../cluster/cluster.ts'
-import type { Position } from '../position/position.ts'
-import { cutOffFrom } from '../position/timeline.ts'
-import type { Clock } from '../time/clock.ts'
+import type { Cluster } from '../../../core/cluster/cluster.ts'
+import type { Position } from '../../../core/position/position.ts'
+import { cutOffFrom } from '../../../core/position/timeline.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 
 /** How long sessions with lost writes are counted before a log line tells their number. Milliseconds. */
 const GATHER_MS = 10_000

@@ -1,15 +1,14 @@
 /** Connects the entries of commit wait to an engine. */
 
-import { inBackground } from '../core/context/in-background.ts'
-import type { OperatorLog } from '../core/events/operator-log.ts'
-import type { Node } from '../core/node/node.ts'
-import type { Ladder } from '../core/routing/ladder.ts'
-import { usesOnlyPrimary } from '../core/routing/primary.ts'
-import { type EntryBoard, entryOf } from '../modes/commit-wait/entry.ts'
-import { InSync } from '../modes/commit-wait/in-sync.ts'
-import { syncLogger } from '../modes/commit-wait/out-of-sync.ts'
-import type { HealthContext } from '../modes/commit-wait/replica-health.ts'
-import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.ts'
+import { inBackground } from '../../core/context/in-background.ts'
+import type { OperatorLog } from '../../core/events/operator-log.ts'
+import type { Node } from '../../core/node/node.ts'
+import type { Ladder } from '../../core/routing/ladder.ts'
+import { usesOnlyPrimary } from '../../core/routing/primary.ts'
+import { type EntryBoard, entryOf } from './entry.ts'
+import { InSync } from './in-sync.ts'
+import { syncLogger } from './out-of-sync.ts'
+import type { HealthContext } from './replica-health.ts'
 
 /** A process without commit wait reads the entries at most this often. */
 const CHECK_EVERY_MS = 10_000
@@ -18,19 +17,18 @@ interface Parts extends HealthContext {
   /** The ladder that is in force. */
   readonly ladder: () => Ladder
   readonly log: OperatorLog
+  readonly pollTimeoutMs: number
 }
 
 /** What `ExecutionContext` needs to know of commit wait. */
 export function commitWaitParts<N>(
-  config: DatabaseConfig,
+  commitWaitMs: number | undefined,
   entries: EntryBoard<N> | undefined,
   byNode: ReadonlyMap<Node, N>,
   parts: Parts,
 ) {
   const { cluster, clock, ladder, log } = parts
-  const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
-  const commitWaitMs = commitWaitMsOf(config)
-  const context = { ...parts, board: boardOf(entries, byNode), pollTimeoutMs }
+  const context = { ...parts, board: boardOf(entries, byNode) }
   if (commitWaitMs === undefined) return { onUnheldWrite: unheldWritesLogger(context) }
 
   const inSync = new InSync(commitWaitMs, {
@@ -56,7 +54,6 @@ function boardOf<N>(board: EntryBoard<N> | undefined, byNode: ReadonlyMap<Node, 
 
 interface UnheldContext extends Parts {
   readonly board: Required<EntryBoard<Node>>
-  readonly pollTimeoutMs: number
 }
 
 /** For a process without commit wait: returns the function to call for each write. It warns once of processes that have it. */
