@@ -87,7 +87,7 @@ test("a session without a request has only the application's guarantee", () => {
 })
 
 test("the manual's table has the same reasons in the same order", () => {
-  const manual = readFileSync(new URL('../../../docs/reference/sessions.md', import.meta.url), 'utf8')
+  const manual = readFileSync(new URL('../../../../docs/reference/sessions.md', import.meta.url), 'utf8')
   const section = manual.split('\n## ').find(each => each.startsWith('What a request sees'))
   const reasons = [...section.matchAll(/\| `([a-z-]+)` \|$/gm)].map(([, reason]) => reason)
   expect(new Set(reasons).size).toBe(5)
