@@ -1,7 +1,7 @@
 // How many reads the replicas serve with the guarantee `latest` under steady writes.
 import pg from 'pg'
 import { tidemark } from '../dist/engines/postgres/index.js'
-import { tableLogGrantsFor } from '../dist/engines/postgres/server/table-log-grants.js'
+import { tableLogGrantsFor } from '../dist/engines/postgres/server/grants/table-log-grants.js'
 import { startCluster } from '../dist/testing/index.js'
 import { atRate, busily, READS_PER_SECOND, Tables, WRITES_PER_SECOND } from './latest/load.mjs'
 import { tables } from './latest/tables.mjs'

@@ -13,8 +13,11 @@ const read = (path, encoding = 'utf8') => readFile(resolve(root, path), encoding
 
 await writeFile(`${compiled}/engines/postgres/statement/text/libpg-query.js`, await parser('node_modules/libpg-query'))
 await writeFile(`${compiled}/dashboard/page-file.js`, await page('src/dashboard/page', 'node_modules/uplot'))
-const demoFiles = JSON.stringify(await filesIn('src/cli/demo/page'))
-await writeFile(`${compiled}/cli/demo/page-file.js`, `const FILES = ${demoFiles}\nexport const pageFile = name => FILES[name]\n`)
+const demoFiles = JSON.stringify(await filesIn('src/cli/demo/web/page'))
+await writeFile(
+  `${compiled}/cli/demo/web/page-file.js`,
+  `const FILES = ${demoFiles}\nexport const pageFile = name => FILES[name]\n`,
+)
 const converge = JSON.stringify(await read('examples/regions/converge.sql'))
 await writeFile(`${compiled}/cli/demo/regions/converge-sql.js`, `export const CONVERGE_SQL = ${converge}\n`)
 

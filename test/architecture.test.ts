@@ -104,8 +104,16 @@ const POSTGRES_FOLDERS = [
   'statement/catalog',
   'statement/watch',
   'statement',
+  'server/wal',
+  'server/grants',
+  'server/settings',
   'server',
+  'server/patroni',
   'driver',
+  'driver/config',
+  'driver/cursors',
+  'driver/clients',
+  'driver/own',
   'tables',
   'connections/identify',
   'connections/application',
@@ -277,6 +285,8 @@ test('what the engines share is in folders, each of which uses only those before
 
 test.each([
   ['engines/postgres', POSTGRES_FOLDERS],
+  ['engines/mysql/connections', ['catalog', 'identify', 'application']],
+  ['cli/demo', ['web', 'policies', 'photos', 'cluster', 'regions']],
   ['proxy/client', ['state', 'route']],
   ['orm/attach', ['contract', 'settings', 'hooks', 'readers', 'engines']],
 ])('each folder of %s uses only those before it', (parent, names) => {

@@ -28,13 +28,13 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
       ],
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/server/table-files.ts', [
+  ...mutantsOf('src/engines/postgres/server/wal/table-files.ts', [
     ['catalog-updates-are-ignored', 'isInsert && this.#ignoringInserts', 'this.#ignoringInserts', SCHEMA_CHANGES],
   ]),
   ...mutantsOf('src/engines/postgres/connections/internal/table-log.ts', [
     ['ddl-in-savepoint-is-overlooked', '[transaction, ...subtransactions].filter', '[transaction].filter', SCHEMA_CHANGES],
   ]),
-  ...mutantsOf('src/engines/postgres/server/transaction-snapshot.ts', [
+  ...mutantsOf('src/engines/postgres/server/wal/transaction-snapshot.ts', [
     [
       'running-transactions-never-end',
       '[...before.running, ...passed]',

@@ -47,13 +47,13 @@ export const DIFFERENCE_MUTANTS: readonly SourceMutant[] = [
       ],
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/server/collations.ts', [
+  ...mutantsOf('src/engines/postgres/server/settings/collations.ts', [
     [
       'later-collation-not-compared',
       'isCopyOfC ? [] : [own, other]',
       '[]',
       [
-        'src/engines/postgres/server/collations.test.ts',
+        'src/engines/postgres/server/settings/collations.test.ts',
         'a collation that is newer than the primary’s answer has another library',
       ],
     ],

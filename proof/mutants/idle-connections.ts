@@ -28,7 +28,7 @@ export const IDLE_CONNECTION_MUTANTS: readonly SourceMutant[] = [
     ['overdue-socket-holds-process', '(lease, lease.tag.broken)', '(lease, this.#reuse.isExpired(lease.tag))', OVERDUE],
     ['ended-client-kept', ' && isQueryable(connection)', '', frozen('a client that was ended does not become idle')],
   ]),
-  ...mutantsOf('src/engines/postgres/driver/idle-clients.ts', [
+  ...mutantsOf('src/engines/postgres/driver/clients/idle-clients.ts', [
     ['idle-waits-for-tick', '_idle?.at(-1)?.client', 'undefined', WITHOUT_TICK],
     ['idle-timer-survives-use', 'stopTimer(internals._idle.at(-1)!)', '', fake('a connection in use has no idle timer')],
   ]),

@@ -35,12 +35,12 @@ export const POLL_MUTANTS: readonly SourceMutant[] = [
     ['nodes-miss-addition', 'this.nodes = [...this.nodes, target]', '', NODES],
     ['nodes-miss-removal', 'target !== byNode.get(node)', 'true', NODES],
   ]),
-  ...mutantsOf('src/engines/postgres/server/connection-view.ts', [
+  ...mutantsOf('src/engines/postgres/server/settings/connection-view.ts', [
     [
       'difference-outlasts-settings',
       'if (!this.#differences.has(primary)) {',
       'primary = this.first ??= primary\nif (!this.#differences.has(primary)) {',
-      ['src/engines/postgres/server/connection-view.test.ts', 'new settings on either side are compared anew'],
+      ['src/engines/postgres/server/settings/connection-view.test.ts', 'new settings on either side are compared anew'],
     ],
   ]),
   ...mutantsOf('src/engines/postgres/statement/watch/knowledge.ts', [

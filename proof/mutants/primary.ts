@@ -52,7 +52,7 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       ),
     ],
   ]),
-  ...mutantsOf('src/engines/mysql/connections/server-start.ts', [
+  ...mutantsOf('src/engines/mysql/connections/identify/server-start.ts', [
     [
       'carry-is-a-restart',
       'life: exactLife(answer)',

@@ -5,7 +5,7 @@
 import mysql from 'mysql2/promise'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { VirtualClock } from '../../src/core/time/virtual-clock.ts'
-import { ViewDefinitions } from '../../src/engines/mysql/connections/view-definitions.ts'
+import { ViewDefinitions } from '../../src/engines/mysql/connections/catalog/view-definitions.ts'
 import type { Row } from '../../src/engines/mysql/server/internal-queries.ts'
 import { HARMLESS, READS_STATE } from '../../src/engines/mysql/statement/builtins.ts'
 import { Classifier } from '../../src/engines/mysql/statement/index.ts'

@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { grantsFor } from '../../src/engines/postgres/server/grants/grants.ts'
 import * as wire from '../../src/proxy/wire/index.ts'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
 import { portOf } from '../support/database.ts'

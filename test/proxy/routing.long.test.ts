@@ -3,7 +3,7 @@
  * primary serves only what it must. Through `hasty`, no read waits.
  */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.ts'
+import { tableLogGrantsFor } from '../../src/engines/postgres/server/grants/table-log-grants.ts'
 import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.ts'
 import * as wire from '../../src/proxy/wire/index.ts'
 import { FLUSH, FRONT, parse, query, SYNC } from '../../src/proxy/wire/index.ts'

@@ -3,7 +3,7 @@
  * are no superusers.
  */
 import { createConnection } from 'mysql2/promise'
-import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { grantsFor } from '../../src/engines/postgres/server/grants/grants.ts'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
 import type { Engine } from '../rules/table/servers.ts'
 import { portOf, withPort } from '../support/database.ts'

@@ -4,7 +4,7 @@ import pg from 'pg'
 import { expect, test } from 'vitest'
 import { mysqlTokenStore } from '../../src/engines/mysql/index.ts'
 import { postgresTokenStore, tidemark } from '../../src/engines/postgres/index.ts'
-import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { grantsFor } from '../../src/engines/postgres/server/grants/grants.ts'
 import { SECRET, until } from '../support/database.ts'
 import { DRIVERS } from './table/drivers.ts'
 import {

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import * as mysql from '../../src/engines/mysql/index.ts'
 import { markTable } from '../../src/engines/mysql/tables/mark-table.ts'
 import * as postgres from '../../src/engines/postgres/index.ts'
-import { grantsFor } from '../../src/engines/postgres/server/grants.ts'
+import { grantsFor } from '../../src/engines/postgres/server/grants/grants.ts'
 import { type Ladder, replica } from '../../src/index.ts'
 import { redisTokenStore } from '../../src/stores/redis/index.ts'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'

@@ -2,7 +2,7 @@
  * Plays clients of the library beside those of a plain pool on the oracle, in the same environment. Each client begins with a
  * library's setup. All belong to one session, so every answer is determined, however far the replica is behind.
  */
-import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { grantsFor } from '../../../src/engines/postgres/server/grants/grants.ts'
 import { BARE, type Environment, nameOf } from '../../environments/environments.ts'
 import { Network } from '../../environments/network.ts'
 import { type Application, startApplication } from '../../environments/start-application.ts'

@@ -3,10 +3,10 @@ import { type Dashboard, dashboard } from '../../dashboard/dashboard.ts'
 import { toNodeListener } from '../../dashboard/node-listener.ts'
 import { CANARY_DEFAULTS } from '../../engines/sql/tables/canary.ts'
 import type { ToolDatabase } from '../../verify/engines/tool-engine.ts'
-import type { CompleteDatabase } from './complete-database.ts'
-import { type Html, html } from './html.ts'
-import { MAX_LAG_MS } from './lagging-cluster.ts'
-import type { Handler } from './web-server.ts'
+import { MAX_LAG_MS } from './cluster/lagging-cluster.ts'
+import type { CompleteDatabase } from './policies/complete-database.ts'
+import { type Html, html } from './web/html.ts'
+import type { Handler } from './web/web-server.ts'
 
 /** Also starts the canary, whose results the dashboard shows. It runs until `db` is closed. */
 export function startDashboard(db: ToolDatabase): Dashboard {

@@ -3,11 +3,11 @@ import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
 import type { PresetName } from '../../database/presets.ts'
 import type { ClusterState } from './backend.ts'
 import { dashboardLinks } from './demo-dashboard.ts'
-import { type Html, html } from './html.ts'
-import { captionField, largeCount, page } from './pages.ts'
-import { pathOf } from './policies.ts'
-import { ABOUT_PRESET, DEFAULT_PRESET, PRESET_MENU, presetTitle } from './presets.ts'
-import type { PolicyName, Score } from './scoreboard.ts'
+import { captionField, largeCount, page } from './photos/pages.ts'
+import { pathOf } from './policies/policies.ts'
+import { ABOUT_PRESET, DEFAULT_PRESET, PRESET_MENU, presetTitle } from './policies/presets.ts'
+import type { PolicyName, Score } from './policies/scoreboard.ts'
+import { type Html, html } from './web/html.ts'
 
 /** The members of `ClusterState` describe the cluster of all policies except commit wait. */
 export interface DemoState extends ClusterState {

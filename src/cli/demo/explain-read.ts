@@ -2,8 +2,8 @@ import type { Outcome } from '../../core/events/outcome.ts'
 import { PRIMARY_REASONS } from '../../core/events/primary-reason.ts'
 import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
 import { duration } from '../format.ts'
-import type { ReadRoute } from './policies.ts'
-import type { PolicyName } from './scoreboard.ts'
+import type { ReadRoute } from './policies/policies.ts'
+import type { PolicyName } from './policies/scoreboard.ts'
 
 /** Says in one sentence which server answered the author's read, and why. `primary`: the name of the current primary. */
 export function explainRead(policy: PolicyName, route: ReadRoute, primary: string): string {

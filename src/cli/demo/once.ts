@@ -7,9 +7,9 @@ import type { PresetName } from '../../database/presets.ts'
 import { Browser, UnavailableError } from './browser.ts'
 import type { DemoVerdict, OnceOptions } from './demo.ts'
 import type { DemoServer } from './demo-server.ts'
-import { pathOf } from './policies.ts'
-import { DEFAULT_PRESET } from './presets.ts'
-import { POLICY_NAMES, type PolicyName, type Score } from './scoreboard.ts'
+import { pathOf } from './policies/policies.ts'
+import { DEFAULT_PRESET } from './policies/presets.ts'
+import { POLICY_NAMES, type PolicyName, type Score } from './policies/scoreboard.ts'
 
 /** Concurrent authors. */
 const AUTHORS = 8

@@ -4,8 +4,8 @@ import { openProxy } from '../../proxy/open-proxy.ts'
 import { startCluster } from '../../testing/index.ts'
 import { count, duration } from '../format.ts'
 import type { Terminal } from '../terminal.ts'
+import { demoEngine } from './cluster/demo-engine.ts'
 import type { StartOptions } from './demo.ts'
-import { demoEngine } from './demo-engine.ts'
 
 export interface ProxyDemoOptions extends StartOptions {
   readonly replicas: number

@@ -10,8 +10,8 @@ import { Backend } from './backend.ts'
 import type { Demo, OnceOptions, Report, StartOptions } from './demo.ts'
 import { DemoServer } from './demo-server.ts'
 import { evaluate, runScenario } from './once.ts'
-import { presetTitle } from './presets.ts'
-import type { Score } from './scoreboard.ts'
+import { presetTitle } from './policies/presets.ts'
+import type { Score } from './policies/scoreboard.ts'
 
 export interface ReplicasDemoOptions extends StartOptions {
   readonly engine: ToolEngine

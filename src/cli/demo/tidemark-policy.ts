@@ -8,9 +8,9 @@ import type { PresetName } from '../../database/presets.ts'
 import { readYourWrites, sessionOf } from '../../http/node.ts'
 import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.ts'
 import { startDashboard } from './demo-dashboard.ts'
-import { type Policy, rowsIn, type Store, type StoreHandler } from './policies.ts'
-import { tokenPosition } from './replication-log.ts'
-import { isSecondDevice, visitorOf } from './visitor.ts'
+import { isSecondDevice, visitorOf } from './photos/visitor.ts'
+import { type Policy, rowsIn, type Store, type StoreHandler } from './policies/policies.ts'
+import { tokenPosition } from './policies/replication-log.ts'
 
 export type OpenPreset = (preset: PresetName) => Promise<ToolDatabase>
 

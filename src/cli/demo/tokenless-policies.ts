@@ -1,7 +1,7 @@
 /** The demo's policies that need no token: Tidemark's default, and commit wait. */
 import type { ToolConfig, ToolDatabase } from '../../verify/engines/tool-engine.ts'
-import { type Policy, pathOf } from './policies.ts'
-import type { PolicyName } from './scoreboard.ts'
+import { type Policy, pathOf } from './policies/policies.ts'
+import type { PolicyName } from './policies/scoreboard.ts'
 import { throughTidemark } from './tidemark-policy.ts'
 
 /** Lagging replicas are the point of the demo, so the warnings about them appear only on the dashboards. */

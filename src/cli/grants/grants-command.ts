@@ -1,6 +1,6 @@
-import { authQueryGrantsFor } from '../../engines/postgres/server/auth-query-grants.ts'
-import { grantsFor } from '../../engines/postgres/server/grants.ts'
-import { tableLogGrantsFor } from '../../engines/postgres/server/table-log-grants.ts'
+import { authQueryGrantsFor } from '../../engines/postgres/server/grants/auth-query-grants.ts'
+import { grantsFor } from '../../engines/postgres/server/grants/grants.ts'
+import { tableLogGrantsFor } from '../../engines/postgres/server/grants/table-log-grants.ts'
 import { type Command, EXIT, parse } from '../command.ts'
 import { UsageError } from '../errors.ts'
 

@@ -1,5 +1,5 @@
 import { ConfigurationError } from '../../core/support/errors.ts'
-import { checkTls } from '../../engines/postgres/driver/check-tls.ts'
+import { checkTls } from '../../engines/postgres/driver/config/check-tls.ts'
 import { requireDriver } from '../../engines/postgres/driver/driver.ts'
 import { splitList, splitUrls } from '../../engines/postgres/split-urls.ts'
 import { linesOf } from '../../proxy/frontend/users-file.ts'

@@ -1,6 +1,6 @@
 /** Reads the proxy's command line and environment variables. */
 import { readFileSync } from 'node:fs'
-import { AUTH_QUERY } from '../../engines/postgres/server/auth-query-grants.ts'
+import { AUTH_QUERY } from '../../engines/postgres/server/grants/auth-query-grants.ts'
 import { parseUsersFile } from '../../proxy/frontend/users-file.ts'
 import { PROXY_DEFAULTS, type ProxyOptions } from '../../proxy/open-proxy.ts'
 import { oneOf, parse, wholeNumber } from '../command.ts'

@@ -1,6 +1,6 @@
 import type { TokenRejection } from '../../core/events/events.ts'
 import type { Position, PositionEntry } from '../../core/position/position.ts'
-import { formatLsn } from '../../engines/postgres/server/lsn.ts'
+import { formatLsn } from '../../engines/postgres/server/wal/lsn.ts'
 import { TokenCodec } from '../../modes/sessions/token/codec.ts'
 import { MAX_TOKEN_LENGTH, readLayout, TokenRejectedError } from '../../modes/sessions/token/layout.ts'
 

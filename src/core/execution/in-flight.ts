@@ -44,7 +44,7 @@ interface Arrival {
  * **The rules.**
  *
  * 1. A node cannot be reached: its reads are cut if another node can serve them. On the primary, that holds only after a
- *    failed poll, for reads that a replica would serve but for their request's order (`read/request-order.ts`), a redirect
+ *    failed poll, for reads that a replica would serve but for their request's order (`order/request-order.ts`), a redirect
  *    or a change of user. After a long silence it also holds for the read pool (`read/silent-primary.ts`).
  * 2. Another server becomes the primary: everything is cut that was sent to the old server as the primary. The new
  *    server may be another node, or have the same address. Reads that another node can serve may finish if the old

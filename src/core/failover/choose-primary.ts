@@ -38,7 +38,7 @@
  * 4. Four checks keep a node out of use: `system-check.ts`, `duplicate-nodes.ts`, `diverged-standby.ts` and
  *    `rival-timelines.ts`.
  *
- * Outside this folder, `database/decisions.ts` has the decision stored. `execution/in-flight.ts` cuts the work on a deposed
+ * Outside this folder, `topology/decisions.ts` has the decision stored. `execution/in-flight.ts` cuts the work on a deposed
  * primary, and `execution/lost-write-detector.ts` finds the lost writes.
  *
  * **Only an authority can settle these cases.** Tidemark follows an authority, and never judges it

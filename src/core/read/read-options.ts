@@ -38,7 +38,7 @@ export interface RouteOptions {
   /** @internal See `ReadRequest.isUncounted`. */
   readonly isUncounted?: boolean
   /**
-   * @internal The caller whose reads must not go backwards (`commit-wait/callers.ts`). Default: the session, if it has commit
+   * @internal The caller whose reads must not go backwards (`order/callers.ts`). Default: the session, if it has commit
    * wait.
    */
   readonly bookmark?: Bookmark | undefined

@@ -29,7 +29,7 @@ import { isLater, isPositionless } from '../position/timeline.ts'
  * `lacksAbroad`: the session also needs data that have not arrived from another region. The read is served without
  * them, and its outcome says so.
  *
- * `floor`: only a precaution of Tidemark keeps the read from a replica (`execution/floors.ts`). If it `blocks`, the primary
+ * `floor`: only a precaution of Tidemark keeps the read from a replica (`fences/floors.ts`). If it `blocks`, the primary
  * serves even if the ladder omits it. Without a primary the floor is `dropped`, and a replica's outcome says `eventual`.
  * With `expired`, the replicas also lack a known write of a user who has paused. The primary then serves if the ladder has no
  * rung for it. An existing rung keeps its limits.

@@ -23,7 +23,7 @@ export interface TransactionRoute {
   readonly bookmark: Bookmark | undefined
   /** Whether the application has asked to keep its reads off the primary: see `replica-errors.ts`. */
   readonly isForReplicasOnly: boolean
-  /** Whether its reads must see what their HTTP request has seen elsewhere (`read/request-order.ts`). */
+  /** Whether its reads must see what their HTTP request has seen elsewhere (`order/request-order.ts`). */
   readonly isBoundToRequest: boolean
   /** See `RouteOptions.onMoved`. */
   readonly releaseSlot: (() => void) | undefined

@@ -9,7 +9,7 @@
  * decide for themselves, because they never go backwards anyway.
  *
  * **Exceptions.** A session may live for days, so the decision lapses, but not while the replica is too far behind. And a
- * request goes back if the primary is down. An HTTP request is also bound by `read/request-order.ts`.
+ * request goes back if the primary is down. An HTTP request is also bound by `order/request-order.ts`.
  *
  * A limit for the primary must not fail a read that a healthy replica would have served. So a read that has found no slot goes
  * back too, if it has waited for so long that the replica has everything that its request had seen before.

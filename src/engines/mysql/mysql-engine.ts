@@ -4,9 +4,9 @@
  * - **A commit's answer carries its GTID.** After rows, an error, or a write that changes nothing,
  *   Tidemark asks (`engines/mysql/send/capture.ts`).
  * - **A server has no role.** A primary takes writes and replicates from nobody. In doubt, the
- *   configuration decides (`connections/observer.ts`). A read-only primary keeps its role while every
+ *   configuration decides (`identify/observer.ts`). A read-only primary keeps its role while every
  *   other node replicates from it. Of two servers that replicate from each other, the only
- *   writable one is the primary (`connections/pair-watch.ts`).
+ *   writable one is the primary (`identify/pair-watch.ts`).
  * - **Connections to replicas are read-only**, since `read_only` does not bind every user.
  * - **The server's reset isolates.** It follows each statement that may reach a stored function, a
  *   view or a trigger (`code-watch.ts`). Such a read is read-only on the primary, too.
@@ -30,8 +30,8 @@ import { functionAuthority } from '../sql/config/function-authority.ts'
 import { READER_OPTIONS } from '../sql/connections/separate-pools.ts'
 import { addressSpec, type MysqlNodeSpec, optionsOf, type TidemarkConfig } from './config.ts'
 import { entryBoard } from './connections/entry-board.ts'
+import { queryPositionRow } from './connections/identify/server-start.ts'
 import { MysqlNode } from './connections/mysql-node.ts'
-import { queryPositionRow } from './connections/server-start.ts'
 import type { Driver } from './driver/driver.ts'
 import { isFull, isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.ts'
 import { onOwnWire } from './driver/wire.ts'

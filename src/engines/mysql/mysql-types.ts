@@ -2,7 +2,7 @@
 import type { QueryOptions } from 'mysql2'
 import type { SqlTypes } from '../sql/statement/sql-types.ts'
 import type { MysqlNodeSpec } from './config.ts'
-import type { Lease } from './connections/lease.ts'
+import type { Lease } from './connections/application/lease.ts'
 import type { MysqlNode } from './connections/mysql-node.ts'
 import type { Request, Result } from './driver/request.ts'
 import type { Classified } from './statement/index.ts'

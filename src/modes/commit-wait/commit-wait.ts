@@ -38,7 +38,7 @@
  *
  * **Outside this folder,** under `src`:
  *
- * - `database/commit-wait-parts.ts` connects commit wait to an engine.
+ * - `commit-wait/commit-wait-parts.ts` connects commit wait to an engine.
  * - `core/write/writes.ts` and `core/transaction/transaction.ts` begin the holds.
  * - `core/latest/latest-fences.ts` gives a read its fence. `modes/order/bookmark.ts` records what a caller has seen.
  * - `modes/caches/fenced-cache.ts` needs the primary's present position, because writes do not wait for caches.

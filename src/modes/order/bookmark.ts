@@ -1,4 +1,4 @@
-/** What one caller has seen, and on which server. `commit-wait/callers.ts` has the rule that uses it. */
+/** What one caller has seen, and on which server. `order/callers.ts` has the rule that uses it. */
 import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import type { FencePosition } from '../../core/routing/fence.ts'
@@ -48,7 +48,7 @@ export class Bookmark {
   departure: Requester['departure']
   staysUntil = Number.NEGATIVE_INFINITY
   waitAllowance: Requester['waitAllowance']
-  /** What Tidemark's choices of servers have shown to the session's HTTP request: see `read/request-order.ts`. */
+  /** What Tidemark's choices of servers have shown to the session's HTTP request: see `order/request-order.ts`. */
   ofRequest: Bookmark | undefined
   /** For the proxy, which sees no response: whether the session has lasted too long to be a request. */
   isLongLived: (() => boolean) | undefined

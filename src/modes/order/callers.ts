@@ -1,6 +1,6 @@
 /**
  * One caller's reads never go backwards. A caller is a session, a checked-out client, or a client of the proxy. The proxy's
- * transactions follow this rule also without commit wait, and so do HTTP requests (`read/request-order.ts`).
+ * transactions follow this rule also without commit wait, and so do HTTP requests (`order/request-order.ts`).
  *
  * **The race.** With commit wait, a commit becomes visible on one server before the others have it. A page reads a post
  * there, and then its author on another replica. Both servers satisfy the fence, and yet the author is missing.

@@ -4,7 +4,7 @@
  * **The race.** A poller asks one replica where its batch ends, fetches the batch from another that is further behind, and
  * keeps the end as its cursor. It has skipped the missing rows for good.
  *
- * **The rule** is that of a request (`read/request-order.ts`). Nothing tells one job from another, and an ORM checks out a
+ * **The rule** is that of a request (`order/request-order.ts`). Nothing tells one job from another, and an ORM checks out a
  * client for each statement. So all reads without a session share one bookmark, and stay on one replica while it can serve them.
  *
  * **A statement that only the primary can run** is not noted there. One job's volatile function would otherwise make all jobs

@@ -1,4 +1,4 @@
-/** Tests of the rungs sticky, sessionCache and primary. `ladder.test.ts` has the other rungs. */
+/** Tests of the rungs sticky, sessionCache and primary. `strategies/rungs.test.ts` has the other rungs. */
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, promote, readBy, T1, T2 } from '../../../test/core/fixtures.ts'
 import type { Cluster } from '../../core/cluster/cluster.ts'

@@ -5,10 +5,10 @@
  */
 
 import { lastRows } from '../../engines/postgres/connections/identify/kept-plan.ts'
-import { inDatabase } from '../../engines/postgres/driver/client-config.ts'
+import { inDatabase } from '../../engines/postgres/driver/config/client-config.ts'
 import type { Driver } from '../../engines/postgres/driver/driver.ts'
-import { OwnConnection, type OwnQueryOptions } from '../../engines/postgres/driver/own-connection.ts'
-import { SharedConnection } from '../../engines/postgres/driver/shared-connection.ts'
+import { OwnConnection, type OwnQueryOptions } from '../../engines/postgres/driver/own/own-connection.ts'
+import { SharedConnection } from '../../engines/postgres/driver/own/shared-connection.ts'
 import type { RunCatalogQuery } from '../../engines/postgres/statement/index.ts'
 import type { ProxyDatabase } from './connector.ts'
 import type { ProxyNode } from './engine.ts'

@@ -1,5 +1,5 @@
 /** Each database of a server has a catalog of its own. So each has its own classifier, while it has clients. */
-import { destinationOf } from '../../engines/postgres/driver/client-config.ts'
+import { destinationOf } from '../../engines/postgres/driver/config/client-config.ts'
 import type { Driver } from '../../engines/postgres/driver/driver.ts'
 import { CatalogClassifier } from '../../engines/postgres/statement/catalog-classifier.ts'
 import type { CatalogSource } from '../../engines/postgres/statement/watch/knowledge.ts'

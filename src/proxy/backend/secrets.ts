@@ -9,10 +9,10 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import type pg from 'pg'
 import type { ConnectLimit } from '../../core/cluster/connect-deadlines.ts'
-import { LateError } from '../../engines/postgres/driver/dialer.ts'
 import { OWN_TYPES } from '../../engines/postgres/driver/driver.ts'
 import { codeOf } from '../../engines/postgres/driver/driver-errors.ts'
-import type { OwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import { LateError } from '../../engines/postgres/driver/own/dialer.ts'
+import type { OwnConnection } from '../../engines/postgres/driver/own/own-connection.ts'
 import { failoverRetryOf, type ProxyDatabase } from './connector.ts'
 
 const RETRY_MS = 100

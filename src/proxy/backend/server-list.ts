@@ -2,9 +2,9 @@
 import { describeError } from '../../core/support/describe-error.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
-import { destinationOf } from '../../engines/postgres/driver/client-config.ts'
+import { destinationOf } from '../../engines/postgres/driver/config/client-config.ts'
 import type { Driver } from '../../engines/postgres/driver/driver.ts'
-import { onOwnConnection } from '../../engines/postgres/driver/own-connection.ts'
+import { onOwnConnection } from '../../engines/postgres/driver/own/own-connection.ts'
 import type { ProxyDatabase } from './connector.ts'
 import type { ProxyNode } from './engine.ts'
 

@@ -9,10 +9,10 @@
  * the maintenance database until the URLs' one can be used again.
  */
 import { describeError } from '../../core/support/describe-error.ts'
-import { inDatabase } from '../../engines/postgres/driver/client-config.ts'
+import { inDatabase } from '../../engines/postgres/driver/config/client-config.ts'
 import type { Driver } from '../../engines/postgres/driver/driver.ts'
-import { onOwnConnection } from '../../engines/postgres/driver/own-connection.ts'
-import { literal } from '../../engines/postgres/server/grants.ts'
+import { onOwnConnection } from '../../engines/postgres/driver/own/own-connection.ts'
+import { literal } from '../../engines/postgres/server/grants/grants.ts'
 import type { Catalogs } from './catalogs.ts'
 import type { ProxyDatabase } from './connector.ts'
 import type { ProxyNode } from './engine.ts'

@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
 import { VirtualClock } from '../../../src/core/time/virtual-clock.ts'
-import { SharedConnection } from '../../../src/engines/postgres/driver/shared-connection.ts'
+import { SharedConnection } from '../../../src/engines/postgres/driver/own/shared-connection.ts'
 import { startCluster } from '../../../src/testing/index.ts'
 import { until } from '../../support/database.ts'
 

@@ -1,7 +1,7 @@
 /** The guarantee `latest` on real servers, through a failover and through a pooler. */
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
-import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.ts'
+import { tableLogGrantsFor } from '../../../src/engines/postgres/server/grants/table-log-grants.ts'
 import { fastest, stale } from '../../../src/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openWaiting, until } from '../../support/database.ts'

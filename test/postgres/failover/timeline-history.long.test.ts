@@ -9,7 +9,7 @@ import {
   type TimelineHistory,
 } from '../../../src/engines/postgres/connections/internal/timeline-history.ts'
 import type { Driver } from '../../../src/engines/postgres/driver/driver.ts'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/wal/lsn.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { until } from '../../support/database.ts'
 

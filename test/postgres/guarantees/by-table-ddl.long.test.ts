@@ -1,5 +1,5 @@
 /**
- * Reading by table ignores some changes of the catalog (`server/table-files.ts`). This shows that every other kind of DDL still counts
+ * Reading by table ignores some changes of the catalog (`wal/table-files.ts`). This shows that every other kind of DDL still counts
  * for all tables, on the oldest version with `pg_walinspect` and on that of the test clusters. `TIDEMARK_OTHER_BIN` names another one.
  */
 import { existsSync } from 'node:fs'
@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { LatestAnswer } from '../../../src/core/execution/engine.ts'
 import { TableMarks } from '../../../src/core/latest/table-marks.ts'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
-import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.ts'
+import { tableLogGrantsFor } from '../../../src/engines/postgres/server/grants/table-log-grants.ts'
 import { startCluster } from '../../../src/testing/index.ts'
 import { partsOf } from '../../support/inside.ts'
 import { PATIENCE_MS } from '../../support/patience.ts'

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
-import { collationsQuery } from '../../../src/engines/postgres/server/collations.ts'
+import { collationsQuery } from '../../../src/engines/postgres/server/settings/collations.ts'
 import { SECRET, until } from '../../support/database.ts'
 
 const BIN = process.env.TIDEMARK_OTHER_BIN ?? join(import.meta.dirname, '../../../.tmp/postgresql-13/bin')

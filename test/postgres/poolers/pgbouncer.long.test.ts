@@ -15,7 +15,7 @@ import {
   type Tidemark,
   type TidemarkConfig,
 } from '../../../src/engines/postgres/index.ts'
-import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { grantsFor } from '../../../src/engines/postgres/server/grants/grants.ts'
 import { tokenExchange } from '../../../src/http/index.ts'
 import type { Events } from '../../../src/index.ts'
 import { singleReplica } from '../../../src/modes/strategies/single-replica.ts'

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { BARE, DIMENSIONS } from '../../../proof/environments/environments.ts'
 import { Network } from '../../../proof/environments/network.ts'
 import { whyMissing } from '../../../proof/environments/programs.ts'
-import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
+import { grantsFor } from '../../../src/engines/postgres/server/grants/grants.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openWaiting } from '../../support/database.ts'
 

@@ -6,8 +6,8 @@ import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { grantsFor } from '../../../src/engines/postgres/server/grants.ts'
-import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.ts'
+import { grantsFor } from '../../../src/engines/postgres/server/grants/grants.ts'
+import { tableLogGrantsFor } from '../../../src/engines/postgres/server/grants/table-log-grants.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 
 const TABLE = `SET ROLE owner; CREATE TABLE notes AS SELECT 'kept' AS body; GRANT SELECT ON notes TO app; RESET ROLE`

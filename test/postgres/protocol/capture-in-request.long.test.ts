@@ -2,7 +2,7 @@
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/wal/lsn.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openDatabase } from '../../support/database.ts'
 

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/wal/lsn.ts'
 import { replica, wait } from '../../../src/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openWaiting, portOf, until, withPort } from '../../support/database.ts'

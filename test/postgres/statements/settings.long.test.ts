@@ -2,7 +2,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
-import { differencesOf, sampleSettings } from '../../../src/engines/postgres/server/settings-sample.ts'
+import { differencesOf, sampleSettings } from '../../../src/engines/postgres/server/settings/settings-sample.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { portOf, SECRET, until } from '../../support/database.ts'
 import { PATIENCE_MS } from '../../support/patience.ts'

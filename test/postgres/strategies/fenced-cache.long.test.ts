@@ -1,7 +1,7 @@
 /** The shared cache: invalidated, refilled from a lagging replica; lost without fences, won with them. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.ts'
-import { parseLsn } from '../../../src/engines/postgres/server/lsn.ts'
+import { parseLsn } from '../../../src/engines/postgres/server/wal/lsn.ts'
 import { type CacheStore, fencedCache, memoryCacheStore, primary, quorum } from '../../../src/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openDatabase, openWaiting, warm } from '../../support/database.ts'

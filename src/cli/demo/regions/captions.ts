@@ -1,9 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { withNotice } from '../notices.ts'
-import { answered, captionOf, type PhotoAppContext } from '../photo-app.ts'
-import type { Store } from '../policies.ts'
-import { redirect } from '../respond.ts'
-import { rememberPost, visitorOf } from '../visitor.ts'
+import { withNotice } from '../photos/notices.ts'
+import { answered, captionOf, type PhotoAppContext } from '../photos/photo-app.ts'
+import { rememberPost, visitorOf } from '../photos/visitor.ts'
+import type { Store } from '../policies/policies.ts'
+import { redirect } from '../web/respond.ts'
 
 /**
  * Changes the caption of the visitor's newest photo, in the region where the visitor is now. If the photo has not arrived

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Browser } from '../browser.ts'
 import type { DemoVerdict, OnceOptions } from '../demo.ts'
 import { persistently } from '../once.ts'
-import type { Score } from '../scoreboard.ts'
+import type { Score } from '../policies/scoreboard.ts'
 import { REGIONS } from './places.ts'
 import { POLICIES, type PolicyName } from './region-policies.ts'
 

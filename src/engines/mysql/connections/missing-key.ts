@@ -8,7 +8,7 @@
 import type { PoolOptions } from 'mysql2'
 import type { Executor } from '../../../database/executor.ts'
 import { isMariadb } from '../server/internal-queries.ts'
-import type { Lease } from './lease.ts'
+import type { Lease } from './application/lease.ts'
 import type { MysqlNode } from './mysql-node.ts'
 
 const isInsecure = ({ ssl, socketPath }: PoolOptions) => !ssl && !socketPath

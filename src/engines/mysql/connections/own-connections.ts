@@ -3,8 +3,8 @@ import type { PoolOptions } from 'mysql2'
 import type { Clock } from '../../../core/time/clock.ts'
 import { settleWithin } from '../../../core/time/settle-within.ts'
 import type { MysqlNodeSpec } from '../config.ts'
-import type { Connections } from './connections.ts'
-import type { Lease } from './lease.ts'
+import type { Connections } from './application/connections.ts'
+import type { Lease } from './application/lease.ts'
 
 /** How many connections each purpose may have. They are opened when they are needed. */
 const LIMITS = { monitor: 1, latest: 1, position: 2, catalog: 1, cancel: 1, store: 4 } as const

@@ -14,12 +14,12 @@ import type { MysqlNodeSpec } from '../config.ts'
 import type { Driver } from '../driver/driver.ts'
 import type { Row } from '../server/internal-queries.ts'
 import { type SessionFacts, SessionView } from '../server/session-view.ts'
-import { type CheckContext, check } from './check.ts'
-import { CheckBatch } from './check-batch.ts'
-import { Connections } from './connections.ts'
-import type { Observer } from './observer.ts'
+import { Connections } from './application/connections.ts'
+import { type CheckContext, check } from './identify/check.ts'
+import { CheckBatch } from './identify/check-batch.ts'
+import type { Observer } from './identify/observer.ts'
+import type { NodeSettings } from './identify/primary-settings.ts'
 import { isForPolls, type OwnConnections, type Purpose } from './own-connections.ts'
-import type { NodeSettings } from './primary-settings.ts'
 
 /** Whom some of the application's connections serve, and who hears of them. */
 export interface Audience {

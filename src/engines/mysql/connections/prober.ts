@@ -8,10 +8,10 @@ import type { MysqlNodeSpec } from '../config.ts'
 import { isServerError } from '../driver/driver-errors.ts'
 import { LOCATE, PLAIN_CHECK, POSITION } from '../server/internal-queries.ts'
 import { SYSTEM } from '../server/positions.ts'
-import type { Lease } from './lease.ts'
-import type { Observer } from './observer.ts'
+import type { Lease } from './application/lease.ts'
+import type { Observer } from './identify/observer.ts'
+import { withExactStart } from './identify/server-start.ts'
 import { type OwnConnections, onLease, useLease } from './own-connections.ts'
-import { withExactStart } from './server-start.ts'
 
 const TURNED_AWAY = "does not let the monitor connect, so its position is queried through the application's pool."
 

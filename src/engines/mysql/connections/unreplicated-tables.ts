@@ -21,7 +21,7 @@ import { type Cascade, queryCascades } from '../server/cascades.ts'
 import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.ts'
 import { isOn, type Row, tablesQuery } from '../server/internal-queries.ts'
 import type { Statement } from '../statement/statement.ts'
-import { type CodeWatchContext, MAX_PAUSE_FACTOR } from './code-watch.ts'
+import { type CodeWatchContext, MAX_PAUSE_FACTOR } from './catalog/code-watch.ts'
 import type { MysqlNode } from './mysql-node.ts'
 
 /** How long a list lasts. A new MEMORY table lacks nothing before a restart, so that list may be older. */

@@ -7,7 +7,7 @@
  * commit of the same value, which a replica may lack. In all these cases the server is asked.
  */
 import type { Position } from '../../../core/position/position.ts'
-import type { Lease } from '../connections/lease.ts'
+import type { Lease } from '../connections/application/lease.ts'
 import type { QueryOutcome } from '../driver/request.ts'
 import { positionInAnswer } from '../server/positions.ts'
 

@@ -13,7 +13,7 @@ import {
   TRANSACTION,
 } from '../../sql/state/names.ts'
 import type { Routine, StateSyntax } from '../../sql/state/state-reader.ts'
-import type { CodeWatch } from '../connections/code-watch.ts'
+import type { CodeWatch } from '../connections/catalog/code-watch.ts'
 import type { MysqlTypes } from '../mysql-types.ts'
 import type { RunQuery } from '../server/internal-queries.ts'
 

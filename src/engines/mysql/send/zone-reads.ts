@@ -1,6 +1,6 @@
-/** Keeps the statements that may convert a time on the primary, unless the replicas have its zones (`connections/time-zones.ts`). */
+/** Keeps the statements that may convert a time on the primary, unless the replicas have its zones (`catalog/time-zones.ts`). */
 import type { StatementOptions } from '../../sql/options/query-options.ts'
-import type { TimeZones } from '../connections/time-zones.ts'
+import type { TimeZones } from '../connections/catalog/time-zones.ts'
 import type { Classified, Statement } from '../statement/index.ts'
 
 const OTHER_ZONES = 'it may convert a time, and the replicas may have other time zone tables'

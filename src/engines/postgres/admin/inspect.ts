@@ -6,7 +6,7 @@ import type { PostgresNodeSpec } from '../config.ts'
 import { isBalancingPgpool } from '../connections/identify/pgpool.ts'
 import type { Driver } from '../driver/driver.ts'
 import { entriesIn, SHOWN_ENTRIES } from '../server/entries.ts'
-import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants.ts'
+import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants/grants.ts'
 import { failureKindOf } from './failure-kind.ts'
 import { queryRegion, type RegionFacts } from './region-facts.ts'
 

@@ -4,8 +4,8 @@ import { LATEST_WAIT_MS } from '../../../core/routing/wait-allowance.ts'
 import type { Problem, ServerStatus } from '../../sql/admin/admin.ts'
 import type { PostgresNodeSpec } from '../config.ts'
 import type { Driver } from '../driver/driver.ts'
-import { FILES_QUERY, type FileRow, TableFiles } from '../server/table-files.ts'
-import { CHANGES, linesOf, MAY_READ_LOG } from '../server/table-log-grants.ts'
+import { CHANGES, linesOf, MAY_READ_LOG } from '../server/grants/table-log-grants.ts'
+import { FILES_QUERY, type FileRow, TableFiles } from '../server/wal/table-files.ts'
 import { type Inspection, onConnection } from './inspect.ts'
 
 const MAX_NAMED = 8

@@ -1,6 +1,6 @@
 import type pg from 'pg'
 import { SUBSCRIPTIONS, type Subscription, WITHOUT_RULE, type WithoutRule } from '../regions/subscriptions.ts'
-import { parseLsn } from '../server/lsn.ts'
+import { parseLsn } from '../server/wal/lsn.ts'
 
 /** What a region's primary says about its replication with other regions. The lists of a standby are empty. */
 export interface RegionFacts {

@@ -6,7 +6,7 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Node } from '../../../core/node/node.ts'
-import { isSameValue } from '../server/settings-sample.ts'
+import { isSameValue } from '../server/settings/settings-sample.ts'
 import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.ts'
 import { UNKNOWN_SETTINGS_WARNING } from '../statement/text/session-use.ts'
 import type { SettingsWatch } from './identify/settings-watch.ts'

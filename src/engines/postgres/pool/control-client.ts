@@ -4,8 +4,8 @@
  */
 import type pg from 'pg'
 import { type Callback, callBack } from '../../sql/pool/callback.ts'
+import { isSubmittable } from '../driver/cursors/submittable.ts'
 import type { QueryInput } from '../driver/driver.ts'
-import { isSubmittable } from '../driver/submittable.ts'
 import { cancelByVirtualPid } from '../send/virtual-pid.ts'
 
 type Query = (this: pg.Client, ...args: unknown[]) => unknown

@@ -1,8 +1,8 @@
 /** The client object that `connect()` gives to an application inside a session. */
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
-import { ClientEvents, type Listener } from '../driver/client-events.ts'
-import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } from '../driver/client-fields.ts'
+import { ClientEvents, type Listener } from '../driver/clients/client-events.ts'
+import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } from '../driver/clients/client-fields.ts'
 import { type Connection, type Driver, isDestroyed } from '../driver/driver.ts'
 import { Checkout } from './checkout.ts'
 import type { CheckoutOptions } from './checkout-options.ts'

@@ -3,7 +3,7 @@
  * `modes/regions/region-rows.ts`.
  */
 import { arrivedOf, type RegionRows } from '../../../modes/regions/region-rows.ts'
-import { formatLsn, parseLsn } from '../server/lsn.ts'
+import { formatLsn, parseLsn } from '../server/wal/lsn.ts'
 import type { PostgresSessionImpl } from '../session.ts'
 import { monitorFirst } from '../tables/monitor-first.ts'
 import type { PrimaryQuery } from '../tables/postgres-token-store.ts'

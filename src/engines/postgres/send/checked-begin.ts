@@ -10,10 +10,10 @@
  */
 import type { Lease } from '../connections/application/lease.ts'
 import type { PooledRow } from '../connections/identify/pooler.ts'
+import { whenSettled } from '../driver/cursors/submittable.ts'
 import { hasAllAnswers } from '../driver/driver.ts'
 import { type Given, sendPlan } from '../driver/send-plan.ts'
 import type { Plan, Reply } from '../driver/steps.ts'
-import { whenSettled } from '../driver/submittable.ts'
 import { ServerReplacedError } from '../server/answerer.ts'
 import { sendAndIdentify } from './short-answer.ts'
 import { hidePrefix, withPrefix } from './text-prefix.ts'

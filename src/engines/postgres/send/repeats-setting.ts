@@ -1,5 +1,5 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
-import { ConnectionView } from '../server/connection-view.ts'
+import { ConnectionView } from '../server/settings/connection-view.ts'
 
 const ONE_SET = /^\s*set\s+(?:session\s+)?(?:time\s+zone\s+|(\w+)(?:\s*=\s*|\s+to\s+))(?:'([^'\\]*)'|(\w+))[\s;]*$/i
 

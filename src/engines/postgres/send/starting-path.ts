@@ -6,7 +6,7 @@
  * because only one connection was sampled: behind a pooler, the next server session may have another path.
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
-import { ConnectionView } from '../server/connection-view.ts'
+import { ConnectionView } from '../server/settings/connection-view.ts'
 import { parseSearchPath } from '../statement/index.ts'
 
 /** The path of a new connection to the primary, after the application's setup. `undefined`: none has been opened yet. */

@@ -1,5 +1,5 @@
 /** The query for the server's limits on connections, which `sql/connections/read-pool-limit.ts` needs. It takes no privileges. */
-import { literal } from './grants.ts'
+import { literal } from './grants/grants.ts'
 
 const setting = (name: string) => `coalesce(pg_catalog.current_setting('${name}', true)::int, 0)`
 const countOf = (condition: string) => `(SELECT pg_catalog.count(*)::int FROM pg_catalog.pg_stat_activity a WHERE ${condition})`

@@ -1,9 +1,9 @@
 /** The queries for a server that refuses those of `internal-queries.ts`. `identifier.ts` says how such a server is used. */
 
 import { searchPath } from '../statement/index.ts'
-import { VIEW } from './connection-view.ts'
 import type { IdentifiedServer, InternalQueries, InternalQuery, RunQuery } from './internal-queries.ts'
 import { OWN_TYPES } from './own-types.ts'
+import { VIEW } from './settings/connection-view.ts'
 
 /** Stands for the id of the system, which the server may refuse, too. No server has this id. */
 export const SYSTEM = '0'

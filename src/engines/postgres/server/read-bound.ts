@@ -22,8 +22,8 @@
 
 import { Position } from '../../../core/position/position.ts'
 import { lineageOf } from '../../../core/position/timeline.ts'
-import { parseLsn } from './lsn.ts'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from './position-query.ts'
+import { parseLsn } from './wal/lsn.ts'
 
 /**
  * The upper bound of the data that a read has shown, from the position that the server told right after the read.

@@ -8,7 +8,7 @@
  */
 
 import { codeOf } from '../statement/catalog/error-code.ts'
-import { FUNCTION_SCHEMA } from './grants.ts'
+import { FUNCTION_SCHEMA } from './grants/grants.ts'
 import { CHECK_QUERY, type IdentifiedServer, type InternalQuery, identifyServer, type RunQuery } from './internal-queries.ts'
 
 const DIVISION_BY_ZERO = '22012'

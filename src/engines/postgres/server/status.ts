@@ -1,6 +1,6 @@
 /** The state of a node, in PostgreSQL's terms. */
 import type { NodeStatus as CoreStatus } from '../../../database/node-status.ts'
-import { formatLsn } from './lsn.ts'
+import { formatLsn } from './wal/lsn.ts'
 
 /** The last known state of one server. */
 export interface NodeStatus extends Omit<CoreStatus, 'epoch' | 'applied' | 'behind'> {

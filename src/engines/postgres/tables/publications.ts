@@ -5,7 +5,7 @@
  * that change forever. Unlogged tables, such as a token store's, are never published.
  */
 import { quotedTable } from '../../sql/tables/table-name.ts'
-import { quoted } from '../server/grants.ts'
+import { quoted } from '../server/grants/grants.ts'
 
 type RowsQuery = (text: string, values: (string | null)[]) => Promise<readonly Record<string, unknown>[]>
 

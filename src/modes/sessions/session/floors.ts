@@ -8,7 +8,7 @@
  * - **That of included objects** stands for writes that others have shared (`object-floor.ts`).
  *
  * Floors stay beside the session's own positions, because a join could not be undone. A read without a primary must be able to
- * leave them out (`execution/floors.ts`).
+ * leave them out (`fences/floors.ts`).
  */
 import type { Position } from '../../../core/position/position.ts'
 import type { Clock } from '../../../core/time/clock.ts'

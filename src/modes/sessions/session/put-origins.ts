@@ -1,4 +1,4 @@
-/** The writes that a value of `session.put()` may come from. `transaction/pending-puts.ts` and `read/put-values.ts` have the rules. */
+/** The writes that a value of `session.put()` may come from. `transaction/pending-puts.ts` and `caches/put-values.ts` have the rules. */
 import type { Author, KeptValue } from '../../caches/session-cache.ts'
 import type { History } from '../token/history.ts'
 

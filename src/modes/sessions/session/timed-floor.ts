@@ -10,7 +10,7 @@
  * survives `identify()`, the client needs no new token for it, and a failover does not report it as a lost write.
  *
  * **Without a sample,** the read asks the primary. If there is none, the read is served with the tokens that are left, and
- * its outcome says `eventual` (`execution/floors.ts`).
+ * its outcome says `eventual` (`fences/floors.ts`).
  */
 import type { Position } from '../../../core/position/position.ts'
 import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../token/history.ts'

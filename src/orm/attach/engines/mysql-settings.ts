@@ -1,6 +1,6 @@
 /** The settings of a MySQL connection that a reader must share with its writer: see `reader-refusals.ts`. */
 import { OF_RESULTS } from '../../../engines/mysql/config.ts'
-import type { Lease } from '../../../engines/mysql/connections/lease.ts'
+import type { Lease } from '../../../engines/mysql/connections/application/lease.ts'
 import { OFFSETS, querySettings } from '../../../engines/mysql/server/session-settings.ts'
 import type { ConnectionSettings, DriverOptions } from '../contract/orm-engine.ts'
 

@@ -1,6 +1,6 @@
 import type { Connection, ConnectionConfig, Pool, PoolOptions } from 'mysql2'
 import type { TidemarkConfig } from '../../../engines/mysql/config.ts'
-import { pendingSetups } from '../../../engines/mysql/connections/pending-setups.ts'
+import { pendingSetups } from '../../../engines/mysql/connections/identify/pending-setups.ts'
 import { TidemarkImpl } from '../../../engines/mysql/database.ts'
 import { checkedDriver, type Driver } from '../../../engines/mysql/driver/driver.ts'
 import { PoolError } from '../../../engines/mysql/driver/driver-errors.ts'

@@ -2,7 +2,7 @@
 import type { Lease } from '../../../engines/postgres/connections/application/lease.ts'
 import { sendAndWait } from '../../../engines/postgres/driver/driver.ts'
 import { OWN_TYPES } from '../../../engines/postgres/server/own-types.ts'
-import { isSameValue, type RunRowQuery, sampleSettings } from '../../../engines/postgres/server/settings-sample.ts'
+import { isSameValue, type RunRowQuery, sampleSettings } from '../../../engines/postgres/server/settings/settings-sample.ts'
 import { parseSearchPath } from '../../../engines/postgres/statement/index.ts'
 import type { ConnectionSettings, DriverOptions } from '../contract/orm-engine.ts'
 

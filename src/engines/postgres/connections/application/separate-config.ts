@@ -1,7 +1,7 @@
 /** Combines the driver's options of two servers, for a pool that connects to a server of the other side. */
 import type pg from 'pg'
 import { withoutServerSuffix } from '../../../sql/connections/separate-pools.ts'
-import { withUser } from '../../driver/client-config.ts'
+import { withUser } from '../../driver/config/client-config.ts'
 import type { Driver } from '../../driver/driver.ts'
 
 /** These lead to one server. A pooler may know the database by another name. */

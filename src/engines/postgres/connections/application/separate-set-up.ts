@@ -16,8 +16,8 @@
  */
 import type pg from 'pg'
 import { ConfigurationError } from '../../../../core/support/errors.ts'
+import { HookTrial } from '../../driver/clients/hook-trial.ts'
 import { type Connection, OWN_TYPES, processIdOf, sendAndWait } from '../../driver/driver.ts'
-import { HookTrial } from '../../driver/hook-trial.ts'
 import { literal } from '../../statement/index.ts'
 import type { PoolMode } from '../identify/pool-mode.ts'
 import { applyToEachTransaction, type Setting } from './transaction-settings.ts'

@@ -12,7 +12,7 @@
  */
 import type pg from 'pg'
 import type { Clock } from '../../../../core/time/clock.ts'
-import { byDeadline, LateError } from '../../driver/dialer.ts'
+import { byDeadline, LateError } from '../../driver/own/dialer.ts'
 import { lastRows } from './kept-plan.ts'
 
 export type PoolMode = 'session' | 'transaction'

@@ -1,6 +1,6 @@
 /**
  * Asks a server what no position query shows, before the core hears the answer that would put it to use: how it sorts text
- * (`server/collations.ts`), and whether it is a pgpool-II that balances reads (`pgpool.ts`). A check in the background would
+ * (`settings/collations.ts`), and whether it is a pgpool-II that balances reads (`pgpool.ts`). A check in the background would
  * let a restarted replica serve wrong rows until its answer.
  */
 import type pg from 'pg'
@@ -10,10 +10,10 @@ import type { Observation } from '../../../../core/position/timeline.ts'
 import { ConfigurationError } from '../../../../core/support/errors.ts'
 import { RecentMap } from '../../../../core/support/recent-map.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
-import { byDeadline } from '../../driver/dialer.ts'
 import { isServerError } from '../../driver/driver-errors.ts'
-import { type CollationRow, CollationView, collationsQuery } from '../../server/collations.ts'
-import type { RunRowQuery } from '../../server/settings-sample.ts'
+import { byDeadline } from '../../driver/own/dialer.ts'
+import { type CollationRow, CollationView, collationsQuery } from '../../server/settings/collations.ts'
+import type { RunRowQuery } from '../../server/settings/settings-sample.ts'
 import { BALANCING_PGPOOL, isBalancingPgpool } from './pgpool.ts'
 
 /** A balanced address leads to several servers. */

@@ -22,9 +22,9 @@ import { inBackground } from '../../../../core/context/in-background.ts'
 import type { Node } from '../../../../core/node/node.ts'
 import type { ConnectionKind } from '../../../../core/node/node-view.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
-import { byDeadline } from '../../driver/dialer.ts'
-import { ConnectionView } from '../../server/connection-view.ts'
-import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../../server/settings-sample.ts'
+import { byDeadline } from '../../driver/own/dialer.ts'
+import { ConnectionView } from '../../server/settings/connection-view.ts'
+import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../../server/settings/settings-sample.ts'
 
 const CHECK_EVERY_MS = 400
 /** A read waits at most this long for a sample. Its own client may hold the pool's last connection. */

@@ -7,8 +7,8 @@
  * makes its COMMIT flush (`RecordTransactionCommit`). Consumers see an empty transaction at most.
  */
 import { isServerError } from '../../driver/driver-errors.ts'
-import { isFlushed, noteFlushed } from '../../server/flushed-lsn.ts'
-import { endOfLastRecord, parseLsn } from '../../server/lsn.ts'
+import { isFlushed, noteFlushed } from '../../server/wal/flushed-lsn.ts'
+import { endOfLastRecord, parseLsn } from '../../server/wal/lsn.ts'
 import type { OwnLease } from '../application/lease.ts'
 import { lastRows } from '../identify/kept-plan.ts'
 import { runInternalQuery } from './latest-query.ts'

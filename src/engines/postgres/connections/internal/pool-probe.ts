@@ -4,8 +4,8 @@
  */
 import type { Observation } from '../../../../core/position/timeline.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
-import { byDeadline } from '../../driver/dialer.ts'
 import { destroy, sendAndWait } from '../../driver/driver.ts'
+import { byDeadline } from '../../driver/own/dialer.ts'
 import { learnRenumberedIds } from '../../server/decisions.ts'
 import { type CheckRow, observationOf } from '../../server/position-query.ts'
 import type { Connections } from '../application/connections.ts'

@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { expect, test } from 'vitest'
 import { systemClock } from '../../../../core/time/clock.ts'
-import { parseLsn } from '../../server/lsn.ts'
+import { parseLsn } from '../../server/wal/lsn.ts'
 import { parseTimelineHistory, readTimelineHistory } from './timeline-history.ts'
 
 const exact = (timeline: number, lsn: string) => ({ timeline, includedUpTo: parseLsn(lsn), exact: true })

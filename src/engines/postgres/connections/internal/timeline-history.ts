@@ -11,10 +11,10 @@
 import type pg from 'pg'
 import type { Clock } from '../../../../core/time/clock.ts'
 import type { Driver } from '../../driver/driver.ts'
-import { onOwnConnection } from '../../driver/own-connection.ts'
-import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from '../../server/grants.ts'
-import { parseLsn } from '../../server/lsn.ts'
-import { type Ancestor, ancestorFromWalDirectory } from '../../server/wal-directory.ts'
+import { onOwnConnection } from '../../driver/own/own-connection.ts'
+import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from '../../server/grants/grants.ts'
+import { parseLsn } from '../../server/wal/lsn.ts'
+import { type Ancestor, ancestorFromWalDirectory } from '../../server/wal/wal-directory.ts'
 
 /** How a timeline's history was read. All but `wal-directory` give the complete history, with exact switch points. */
 export type HistorySource = 'replication-protocol' | 'history-file' | 'wal-directory'

@@ -1,7 +1,7 @@
 import { settingName } from './session-use.ts'
 
 /**
- * The built-in settings in which a replica must agree with the primary (`server/settings-sample.ts`). That comparison takes its
+ * The built-in settings in which a replica must agree with the primary (`settings/settings-sample.ts`). That comparison takes its
  * names from the server, but a text is analysed without one. A name that is missing here only keeps its reads on the primary.
  */
 const COMPARED: ReadonlySet<string> = new Set([
