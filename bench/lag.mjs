@@ -2,13 +2,13 @@
 // and through the proxy. Linux only: it reads /proc.
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { unpackBaseline } from '../.tmp/bench/overhead/baseline.js'
 import { serve } from './lag/auction.mjs'
 import { FULL_SPEED, LAGS_MS, lagTables, latenciesOf, nameOf, PLAIN_POOL, shareBetween } from './lag/report.mjs'
 import { CHECKOUT, mysqlServers, postgresServers } from './lag/stacks.mjs'
 import { atRate, busily } from './latest/load.mjs'
 import { machine } from './machine.mjs'
 import { isChosen, round } from './measure.mjs'
+import { unpackBaseline } from './overhead/baseline.ts'
 
 const BUSY_CLIENTS = 4
 /** The drivers' default. The warmup opens all connections. */
@@ -57,7 +57,7 @@ function variantsOf(servers, way, other) {
     plain,
     of(CHECKOUT, undefined, true),
     ...(servers.grant ? [of(CHECKOUT, undefined, false)] : []),
-    ...(other ? [of(new URL('../../../', other.programs), other.version, false)] : []),
+    ...(other ? [of(other.root, other.version, false)] : []),
     plain,
   ]
 }

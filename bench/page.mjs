@@ -1,5 +1,5 @@
 // Writes the figures and charts of bench/README.md and docs/performance.md, from the results in docs/data.
-// `npm run build:bench && node bench/page.mjs`. It prints the tables, too. To measure the results again first:
+// `node bench/page.mjs` runs it. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- unleash --rounds 2 --json > docs/data/unleash.json
 //   npm run --silent bench -- unleash-cost --json > docs/data/unleash-cost.json
@@ -13,17 +13,17 @@
 //   npm run --silent bench -- proxy --json > docs/data/proxy.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { isPublishable } from '../.tmp/bench/unleash/cost/result.js'
-import { costs, tables as costTables, isCurrent } from '../.tmp/bench/unleash/cost/tables.js'
-import { defaultTable } from '../.tmp/bench/unleash/default-summary.js'
-import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
-import { savingRange, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
 import { entries, fleet, overhead, primary, where, withBlock } from './page/blocks.mjs'
 import { coordination, cpuInNode, headroom, polling, sources } from './page/summaries.mjs'
 import { proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
 import { tables as reliefTables } from './relief/tables.mjs'
+import { isPublishable } from './unleash/cost/result.ts'
+import { costs, tables as costTables, isCurrent } from './unleash/cost/tables.ts'
+import { defaultTable } from './unleash/default-summary.ts'
+import { image as unleashImage, picture as unleashPicture } from './unleash/picture.ts'
+import { savingRange, tables as unleashTables } from './unleash/tables.ts'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
 

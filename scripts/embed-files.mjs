@@ -1,14 +1,14 @@
 // Puts the files that the package reads into its code: the SQL parser's WebAssembly, the web pages, and an example's SQL. A file
 // that lies beside the code is left behind by bundlers, and by what collects the files of an application for a container or a serverless
 // function.
-// `node scripts/embed-files.mjs [compiled]`: into what tsc has compiled, by default dist.
+// It changes what tsc has compiled into dist.
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { brotliCompressSync, constants } from 'node:zlib'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
-const compiled = resolve(root, process.argv[2] ?? 'dist')
+const compiled = resolve(root, 'dist')
 const read = (path, encoding = 'utf8') => readFile(resolve(root, path), encoding)
 
 await writeFile(`${compiled}/engines/postgres/statement/text/libpg-query.js`, await parser('node_modules/libpg-query'))

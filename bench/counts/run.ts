@@ -52,7 +52,7 @@ export async function run({ only, baselines = [], listsFunctions }: Options): Pr
 }
 
 async function countIn(build: Build, args: Arguments): Promise<CountsByRow> {
-  const program = new URL('../../counts/program/main.js', build.programs)
+  const program = new URL('../../counts/program/main.ts', build.programs)
   const child = fork(program, [JSON.stringify(args)], { execArgv: INTERPRETER_ONLY, timeout: TIMEOUT_MS })
   let counts: CountsByRow | undefined
   child.once('message', (message: CountsByRow) => {

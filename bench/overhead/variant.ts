@@ -25,7 +25,7 @@ export class Variant {
   constructor({ program, operation }: Workload, mode: string, [primary, ...replicas]: readonly string[], build: Build) {
     const args: Arguments = { mode, operation, primary: primary!, replicas }
     this.name = build.version === undefined ? mode : `${mode} (${build.version})`
-    this.#child = fork(new URL(`${program}.js`, build.programs), [JSON.stringify(args)], { execArgv: STEADY_HEAP })
+    this.#child = fork(new URL(`${program}.ts`, build.programs), [JSON.stringify(args)], { execArgv: STEADY_HEAP })
     this.#exited = once(this.#child, 'exit')
     this.#ready = this.#nextMessage()
   }

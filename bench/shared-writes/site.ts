@@ -29,7 +29,7 @@ export class Site {
   readonly #forReaders: string
 
   static async start(settings: Settings): Promise<Site> {
-    const children = [0, 1].map(() => fork(new URL('./app.js', import.meta.url), [JSON.stringify(settings)]))
+    const children = [0, 1].map(() => fork(new URL('./app.ts', import.meta.url), [JSON.stringify(settings)]))
     const ended = (child: ChildProcess) => once(child, 'exit').then(() => Promise.reject(new Error('the application has ended')))
     const ports = await Promise.all(children.map(child => Promise.race([once(child, 'message'), ended(child)])))
     return new Site(

@@ -31,7 +31,7 @@ export function installBuild(folder: string, tarball: string): Build {
   rmSync(folder, { recursive: true, force: true })
   install(folder, { tidemark: `file:${resolve(tarball)}` })
 
-  const app = join(folder, 'app.js')
+  const app = join(folder, 'app.ts')
   cpSync(new URL('./', import.meta.url), folder, { recursive: true })
   const { version } = JSON.parse(readFileSync(join(folder, 'node_modules/tidemark/package.json'), 'utf8'))
   const hasTwoPools = existsSync(join(folder, 'node_modules/tidemark/docs/two-pools.md'))

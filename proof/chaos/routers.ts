@@ -44,7 +44,7 @@ export class Router {
   async start(): Promise<void> {
     const deadline = performance.now() + START_TIMEOUT_MS
     for (;;) {
-      const child = fork(new URL('./router-process.js', import.meta.url), [JSON.stringify(this.#config)], {
+      const child = fork(new URL('./router-process.ts', import.meta.url), [JSON.stringify(this.#config)], {
         stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       })
       let said = ''

@@ -5,6 +5,8 @@ import { join } from 'node:path'
 import type { Environment } from './environments.ts'
 import { stackManifest } from './programs.ts'
 
+const ROOT = join(import.meta.dirname, '..', '..')
+
 export interface Call {
   readonly id: number
   readonly method: string
@@ -24,9 +26,7 @@ export interface Application<T> {
 }
 
 export interface ApplicationCode {
-  /** The folder with the compiled `src` and `proof`. */
-  readonly tree: string
-  /** Relative to `tree`. */
+  /** Relative to the project's root. */
   readonly module: string
   /** All methods of this class are asynchronous, and take and return plain data. */
   readonly className: string
@@ -34,11 +34,11 @@ export interface ApplicationCode {
 
 export async function startApplication<T extends object>(
   environment: Environment,
-  { tree, module, className }: ApplicationCode,
+  { module, className }: ApplicationCode,
 ): Promise<Application<T>> {
   const { tracer } = environment
   const manifest = tracer === 'none' ? '' : await stackManifest()
-  const child = fork(join(tree, 'proof/environments/application-main.js'), [join(tree, module), className, tracer, manifest], {
+  const child = fork(join(import.meta.dirname, 'application-main.ts'), [join(ROOT, module), className, tracer, manifest], {
     execArgv: [],
     stdio: ['ignore', 'inherit', 'pipe', 'ipc'],
   })

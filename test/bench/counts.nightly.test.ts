@@ -8,7 +8,6 @@ import type { Row } from '../../bench/counts/tables.ts'
 const run = promisify(execFile)
 
 test('polls count only in their own row, and each function has its source file', async () => {
-  await run('npm', ['run', 'build:bench'])
   const options = ['--only', 'read', '--only', 'poll', '--functions', '--json']
   const { stdout } = await run(process.execPath, ['bench/main.mjs', 'counts', ...options])
   const rows: Required<Row>[] = JSON.parse(stdout).rows

@@ -39,7 +39,7 @@ afterAll(() => cli?.remove())
 async function helpOf(command: string): Promise<string> {
   const [program, name] = command.split(' ')
   if (name !== undefined) return (await cli.run([name, '--help'])).stdout
-  const main = program === 'bench' ? join(PROJECT, 'bench', 'main.mjs') : join(cli.directory, '..', 'proof', program!, 'main.js')
+  const main = program === 'bench' ? join(PROJECT, 'bench', 'main.mjs') : join(PROJECT, 'proof', program!, 'main.ts')
   return (await promisify(execFile)(process.execPath, [main, '--help'])).stdout
 }
 

@@ -13,16 +13,15 @@ import type { GaugeSetup } from '../../proof/parity/idle/gauge-script.ts'
 import { openPool, READ, SIDES } from '../../proof/parity/idle/open-pool.ts'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
 import { INSTALL_TIMEOUT_MS } from '../examples/install-example.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
 import { portOf, until, withPort } from '../support/database.ts'
 import { tcpProxy } from '../support/tcp-proxy.ts'
 
+const SCRIPTS = join(import.meta.dirname, '../../proof/parity/idle')
+
 let cluster: Cluster
-let scripts: string
 let manifest: string
 
 beforeAll(async () => {
-  scripts = join(await compiledTree(), 'proof/parity/idle')
   manifest = await stackManifest()
   cluster = await startCluster({ replicas: 2 })
   await cluster.query('primary', 'CREATE TABLE notes (id int)')
@@ -89,7 +88,7 @@ describe.each(SIDES)('with %s', side => {
 
   test("OpenTelemetry's gauge shows the connections of a resting pool as idle", async () => {
     const setup: GaugeSetup = { ...direct(), limits: { max: 5, idleTimeoutMillis: 0 }, manifest }
-    const { stdout } = await promisify(execFile)(process.execPath, [join(scripts, 'gauge-script.js'), JSON.stringify(setup)])
+    const { stdout } = await promisify(execFile)(process.execPath, [join(SCRIPTS, 'gauge-script.ts'), JSON.stringify(setup)])
 
     // The instrumentation counts before the pool has taken the last connection back.
     expect(JSON.parse(stdout)).toEqual({ used: 1, idle: 4 })
@@ -103,7 +102,7 @@ describe.each(SIDES)('with %s', side => {
     const limits = { allowExitOnIdle: true, idleTimeoutMillis: 500 }
     // A poll of the frozen server keeps the process alive until its timeout.
     const setup: ExitSetup = { ...direct(), ...habits, limits, pollTimeoutMs: 5_000 }
-    const args = [join(scripts, 'exit-script.js'), JSON.stringify(setup)]
+    const args = [join(SCRIPTS, 'exit-script.ts'), JSON.stringify(setup)]
     const script = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] })
     onTestFinished(() => void script.kill('SIGKILL'))
     await once(script.stdout, 'data')

@@ -14,7 +14,6 @@ import type { Shop } from '../../proof/parity/shop.ts'
 import { DEFAULTS } from '../../src/engines/sql/config/config.ts'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
 import { INSTALL_TIMEOUT_MS } from '../examples/install-example.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
 import { describeFlavor } from '../support/mysql-flavors.ts'
 import { IS_NIGHTLY } from '../support/nightly.ts'
 
@@ -57,7 +56,7 @@ function testParity({ engine, environments, start }: Subject): void {
     return lists.flat()
   }
 
-  const openShop = async (environment: Environment, database: string, tree: string) => {
+  const openShop = async (environment: Environment, database: string) => {
     await cluster.query('primary', `CREATE DATABASE ${database}`)
     await cluster.caughtUp()
 
@@ -66,15 +65,14 @@ function testParity({ engine, environments, start }: Subject): void {
     const urlOf = (node: string) => Object.assign(new URL(cluster.url(node)), { pathname: database }).href
     const servers = { primary: await network.toServer(urlOf('primary')), replicas: [await network.toReplica(urlOf('replica-1'))] }
 
-    const shop = await startApplication<Shop>(environment, { tree, module: 'proof/parity/shop.js', className: 'Shop' })
+    const shop = await startApplication<Shop>(environment, { module: 'proof/parity/shop.ts', className: 'Shop' })
     shops.set(environment, shop)
     await shop.remote.open(engine, servers, environment)
   }
 
   beforeAll(async () => {
-    const tree = await compiledTree()
     cluster = await start()
-    for (const [index, environment] of available.entries()) await openShop(environment, `shop_${index}`, tree)
+    for (const [index, environment] of available.entries()) await openShop(environment, `shop_${index}`)
     await cluster.caughtUp()
   }, INSTALL_TIMEOUT_MS)
 

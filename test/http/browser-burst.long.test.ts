@@ -5,7 +5,6 @@ import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
 import { chromiumMissing, launch } from '../dashboard/served-dashboard.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
 import { nginxMissing, startNginx } from '../support/nginx.ts'
 
 const PROCESSES = 4
@@ -18,8 +17,8 @@ describe.skipIf(missing !== undefined)(`a browser behind nginx ${missing ?? ''}`
   let nginx: Awaited<ReturnType<typeof startNginx>>
   let browser: Browser
 
-  function startProcess(LIBRARY: string): Promise<number> {
-    const env = { LIBRARY, PRIMARY: cluster.url('primary'), REPLICA: cluster.url('replica-1') }
+  function startProcess(): Promise<number> {
+    const env = { PRIMARY: cluster.url('primary'), REPLICA: cluster.url('replica-1') }
     const child = spawn(process.execPath, [join(import.meta.dirname, 'apps', 'fleet-process.mjs')], { env })
     children.push(child)
 
@@ -32,11 +31,10 @@ describe.skipIf(missing !== undefined)(`a browser behind nginx ${missing ?? ''}`
   }
 
   beforeAll(async () => {
-    const library = join(await compiledTree(), 'src')
     cluster = await startCluster({ replicas: 1 })
     await cluster.query('primary', 'create table notes (author text)')
     await cluster.caughtUp()
-    nginx = await startNginx(await Promise.all(Array.from({ length: PROCESSES }, () => startProcess(library))))
+    nginx = await startNginx(await Promise.all(Array.from({ length: PROCESSES }, () => startProcess())))
     browser = await launch()
     await cluster.pause('replica-1')
   }, 300_000)

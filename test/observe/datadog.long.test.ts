@@ -5,10 +5,9 @@ import { BARE } from '../../proof/environments/environments.ts'
 import { startApplication } from '../../proof/environments/start-application.ts'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
 import { INSTALL_TIMEOUT_MS } from '../examples/install-example.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
 
-const CODE = { module: 'proof/environments/datadog-application.js', className: 'DatadogApplication' }
+const CODE = { module: 'proof/environments/datadog-application.ts', className: 'DatadogApplication' }
 const REQUESTS = Array.from({ length: 10 }, (_, n) => [
   `SELECT id FROM notes WHERE id < ${n}`,
   `INSERT INTO notes VALUES (${n})`,
@@ -25,8 +24,7 @@ function testTraces(engine: 'postgres' | 'mysql', start: () => Promise<Cluster>)
   afterAll(() => cluster?.close())
 
   test.each(['read-your-writes', 'commit-wait'] as const)('with %s', { timeout: INSTALL_TIMEOUT_MS }, async guarantee => {
-    const code = { ...CODE, tree: await compiledTree() }
-    const { remote, stop } = await startApplication<DatadogApplication>({ ...BARE, tracer: 'dd-trace' }, code)
+    const { remote, stop } = await startApplication<DatadogApplication>({ ...BARE, tracer: 'dd-trace' }, CODE)
     onTestFinished(stop)
 
     await remote.open(engine, { primary: cluster.url('primary'), replicas: [cluster.url('replica-1')], guarantee })

@@ -5,7 +5,7 @@ import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
 import { Link } from '../../src/testing/network/link.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
+import { DIST } from '../support/build-once.ts'
 import { portOf, SECRET, withPort } from '../support/database.ts'
 
 let cluster: Cluster
@@ -23,7 +23,7 @@ async function outputOf(replicas: readonly string[], code: string): Promise<stri
     pool: { allowExitOnIdle: true },
   }
   const program = `import { subscribe } from 'node:diagnostics_channel'
-    import { Tidemark, tidemark } from '${await compiledTree()}/src/engines/postgres/index.js'
+    import { Tidemark, tidemark } from '${DIST}/engines/postgres/index.js'
     subscribe('tidemark:warning', ({ message }) => message.includes('catalog') && console.log(message))
     const config = ${JSON.stringify(config)}
     ${code}

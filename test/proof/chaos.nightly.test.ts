@@ -13,7 +13,7 @@ const TIMEOUT_MS = 180_000
 
 let chaos: CompiledCli
 beforeAll(async () => {
-  chaos = await CompiledCli.compile(join('proof', 'chaos', 'main.js'))
+  chaos = await CompiledCli.compile(join('proof', 'chaos', 'main.ts'))
 })
 afterAll(() => chaos?.remove())
 

@@ -7,7 +7,6 @@ import { playClients, startClientPair } from '../../proof/fuzz/differential/play
 import { Stage } from '../../proof/fuzz/differential/stage.ts'
 import { Tally } from '../../proof/fuzz/target.ts'
 import { INSTALL_TIMEOUT_MS } from '../examples/install-example.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
 
 describe.each(DIMENSIONS.postgres)('the library equals a plain pool, on PostgreSQL %i', version => {
   let stage: Stage
@@ -23,7 +22,7 @@ describe.each(DIMENSIONS.postgres)('the library equals a plain pool, on PostgreS
     if (missing !== undefined) console.warn(`the fuzzer in ${nameOf(environment)}: ${missing}`)
 
     test.skipIf(missing)(nameOf(environment), { timeout: INSTALL_TIMEOUT_MS }, async () => {
-      const application = await startClientPair(environment, await compiledTree())
+      const application = await startClientPair(environment)
       onTestFinished(() => application.stop())
       const rig = { stage, environment, pair: application.remote }
       const seen = new Tally()

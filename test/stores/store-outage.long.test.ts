@@ -11,7 +11,6 @@ import { grantsFor } from '../../src/engines/postgres/server/grants/grants.ts'
 import { type Ladder, replica } from '../../src/index.ts'
 import { redisTokenStore } from '../../src/stores/redis/index.ts'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
-import { compiledTree } from '../support/compiled-tree.ts'
 import { SECRET, withPort } from '../support/database.ts'
 import { freezableClock } from '../support/freezable-clock.ts'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.ts'
@@ -31,11 +30,9 @@ describe.skipIf(redisMissing !== undefined)('a store in Redis', { timeout: 120_0
 function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Cluster>): void {
   let cluster: Cluster
   let redis: RedisServer
-  let tree: string
   let lastId = 0
 
   beforeAll(async () => {
-    tree = await compiledTree()
     redis = await startRedis()
     cluster = await start()
     await cluster.query('primary', 'CREATE TABLE notes (id int PRIMARY KEY)')
@@ -77,7 +74,7 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
 
   async function startWriter(username?: string) {
     const link = await tcpProxy(redis.port)
-    const settings = { tree, engine, config: configFor(username), redisUrl: withPort(redis.url, link.port) }
+    const settings = { engine, config: configFor(username), redisUrl: withPort(redis.url, link.port) }
     const child = fork(join(import.meta.dirname, 'writer-process.mjs'), [JSON.stringify(settings)], { execArgv: [] })
     onTestFinished(async () => {
       child.kill('SIGKILL')

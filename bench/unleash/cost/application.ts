@@ -36,7 +36,7 @@ export async function withApplication<T>(
 
   const { build } = variants[0]!
   const config: AppConfig = { primary: servers.primary.url, replica: servers.replica.url, variants }
-  const program = new Program(process.execPath, [join(dirname(build.app), 'cost/app.js'), JSON.stringify(config)])
+  const program = new Program(process.execPath, [join(dirname(build.app), 'cost/app.ts'), JSON.stringify(config)])
   try {
     const port = await program.nextMessage<number>()
     const mixes = variants.map(() => new Mix(port, accounts, flags))

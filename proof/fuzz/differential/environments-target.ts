@@ -1,5 +1,4 @@
 /** The library beside a plain pool, with poolers, tracers and other versions: see `play-clients.ts`. */
-import { join } from 'node:path'
 import * as fc from 'fast-check'
 import { ENVIRONMENTS, type Environment, nameOf } from '../../environments/environments.ts'
 import { whyMissing, withPostgres } from '../../environments/programs.ts'
@@ -10,8 +9,6 @@ import { drawClients } from './draw-clients.ts'
 import { playClients, type Rig, reduceClients, startClientPair } from './play-clients.ts'
 import { Stage } from './stage.ts'
 
-const TREE = join(import.meta.dirname, '..', '..', '..')
-
 /** A case is an environment and the seed of a scenario. `undefined` if a program is missing. */
 export async function openEnvironmentsTarget(): Promise<Target<[Environment, number]> | undefined> {
   if (ENVIRONMENTS.some(whyMissing)) return undefined
@@ -21,7 +18,7 @@ export async function openEnvironmentsTarget(): Promise<Target<[Environment, num
   const seen = new Tally()
 
   const runIn = async (environment: Environment, work: (rig: Rig) => Promise<Finding | undefined>) => {
-    const application = applications.get(environment) ?? (await startClientPair(environment, TREE))
+    const application = applications.get(environment) ?? (await startClientPair(environment))
     applications.set(environment, application)
     try {
       return await work({ stage: stages[environment.postgres], environment, pair: application.remote })

@@ -31,9 +31,8 @@ export function bareRig(stage: Stage): Rig {
   return { stage, environment: BARE, pair: new ClientPair() }
 }
 
-/** `tree` is the folder with the compiled `src` and `proof`. */
-export function startClientPair(environment: Environment, tree: string): Promise<Application<ClientPair>> {
-  return startApplication(environment, { tree, module: 'proof/fuzz/differential/client-pair.js', className: ClientPair.name })
+export function startClientPair(environment: Environment): Promise<Application<ClientPair>> {
+  return startApplication(environment, { module: 'proof/fuzz/differential/client-pair.ts', className: ClientPair.name })
 }
 
 /** Resolves to the first difference, if any. */

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { compiledTree } from '../../../test/support/compiled-tree.ts'
+import { DIST } from '../../../test/support/build-once.ts'
 import { type Regions, startRegions } from '../index.ts'
 
 const HOUR_MS = 3_600_000
@@ -160,7 +160,7 @@ test('a start that fails says why', async () => {
 test('the end of the process removes all regions, even if a subscription waits for a replica', async () => {
   const temporary = mkdtempSync(join(tmpdir(), 'tidemark-test-tmp-'))
   chmodSync(temporary, 0o777)
-  const program = `import { startRegions } from '${await compiledTree()}/src/testing/index.js'
+  const program = `import { startRegions } from '${DIST}/testing/index.js'
     const regions = await startRegions({ regions: ['eu', 'us'] })
     await regions.cluster('eu').kill('replica-1')
     await regions.cluster('eu').restart('primary')

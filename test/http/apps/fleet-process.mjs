@@ -1,10 +1,10 @@
 // One process of the site in browser-burst.long.test.ts. It prints its port.
 import express from 'express'
+import { fastest } from 'tidemark'
+import { readYourWrites } from 'tidemark/express'
+import { tidemark } from 'tidemark/postgres'
 
-const { LIBRARY, PRIMARY, REPLICA } = process.env
-const { tidemark } = await import(`${LIBRARY}/engines/postgres/index.js`)
-const { readYourWrites } = await import(`${LIBRARY}/http/express.js`)
-const { fastest } = await import(`${LIBRARY}/index.js`)
+const { PRIMARY, REPLICA } = process.env
 
 const db = await tidemark({
   primary: PRIMARY,

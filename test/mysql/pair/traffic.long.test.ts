@@ -17,7 +17,7 @@ const WRITES_PER_STEP = 20
 async function startApplication(addresses: object): Promise<Application> {
   const patience = { failoverWaitMs: PATIENCE_MS, pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS }
   const config = JSON.stringify({ guarantee: 'read-your-writes', ...addresses, ...patience, secret: SECRET })
-  const child = fork(new URL('application.ts', import.meta.url), [config], { execArgv: ['--import', 'tsx'] })
+  const child = fork(new URL('application.ts', import.meta.url), [config], { execArgv: [] })
   onTestFinished(() => void child.kill('SIGKILL'))
   await once(child, 'message')
 

@@ -15,7 +15,7 @@ import { readYourWrites } from '../../../src/http/express.ts'
 import { startProxy } from '../../../src/proxy/in-process.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { freePort } from '../../../src/testing/network/free-port.ts'
-import { compiledTree } from '../../support/compiled-tree.ts'
+import { DIST } from '../../support/build-once.ts'
 import { warm, withPort } from '../../support/database.ts'
 import { partsOf } from '../../support/inside.ts'
 import { CREATE_APP, onClient, PATIENT } from '../../support/objects-page.ts'
@@ -155,7 +155,7 @@ describe('a process with too little memory for the parser', () => {
 
   /** Runs `code` with the entry point as `entry`, and resolves to the lines that it prints. */
   async function run(entry: string, code: string): Promise<string[]> {
-    const program = `import * as entry from ${JSON.stringify(join(await compiledTree(), 'src', entry))}
+    const program = `import * as entry from ${JSON.stringify(join(DIST, entry))}
       const [primary, replicas] = ${JSON.stringify(cluster.urls)}
       ${code}`
     const { stdout } = await promisify(execFile)(process.execPath, [

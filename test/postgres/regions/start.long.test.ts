@@ -6,7 +6,7 @@ import { Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/po
 import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.ts'
 import { tokenExchange } from '../../../src/http/exchange.ts'
 import { type Regions, startRegions } from '../../../src/testing/index.ts'
-import { compiledTree } from '../../support/compiled-tree.ts'
+import { DIST } from '../../support/build-once.ts'
 import { SECRET } from '../../support/database.ts'
 
 const SCHEMA = `CREATE TABLE photos (id int PRIMARY KEY); CREATE PUBLICATION photos FOR TABLE photos; ${CREATE_REGION_TABLE}
@@ -41,7 +41,7 @@ async function onEu(sql: string): Promise<void> {
 test('a program that ends before the other region has answered warns of nothing', async () => {
   await regions.distance('eu', 'us', 500)
   const { region, regions: addresses, secret } = await config()
-  const program = `import { tidemark } from '${await compiledTree()}/src/engines/postgres/index.js'
+  const program = `import { tidemark } from '${DIST}/engines/postgres/index.js'
     const db = await tidemark(${JSON.stringify({ region, regions: addresses, guarantee: 'read-your-writes', secret })})
     await db.session().query('SELECT 1')
     await db.close()`

@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { compiledTree } from '../../support/compiled-tree.ts'
+import { DIST } from '../../support/build-once.ts'
 
 /** V8 optimizes synchronously here, so that the result does not depend on the speed of its background threads. */
 async function runWithParser(program: string) {
-  const parser = pathToFileURL(join(await compiledTree(), 'src/engines/postgres/statement/text/parser.js'))
+  const parser = pathToFileURL(join(DIST, 'engines/postgres/statement/text/parser.js'))
   const source = `import { loadParser, parse } from '${parser}'\n${program}`
   const { stdout } = await promisify(execFile)(process.execPath, ['--wasm-sync-tier-up', '--input-type=module', '-e', source])
   return JSON.parse(stdout)
