@@ -10,6 +10,7 @@ import { LEFT_STATE_MUTANTS } from './left-state.ts'
 import type { SourceMutant } from './mutant.ts'
 import { NEXT_PAGE_MUTANTS } from './next-page.ts'
 import { ORM_HOOK_MUTANTS } from './orm-hooks.ts'
+import { PIPELINE_MUTANTS } from './pipelines.ts'
 import { PLANNER_MUTANTS } from './planner.ts'
 import { POLL_MUTANTS } from './polls.ts'
 import { PRESSURE_MUTANTS } from './pressure.ts'
@@ -33,6 +34,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...IDLE_CONNECTION_MUTANTS,
   ...IN_SYNC_MUTANTS,
   ...INTERRUPTION_MUTANTS,
+  ...PIPELINE_MUTANTS,
   ...KEPT_FOR_READS_MUTANTS,
   ...KEY_CLIENT_MUTANTS,
   ...LEFT_STATE_MUTANTS,

@@ -35,6 +35,8 @@ export interface Receiver {
   hold?(): void
   /** Whether a hold may follow the rows that arrive now. They wait for the next other message then, unless they are many. */
   readonly expectsHold?: boolean
+  /** Takes this receiver's place after the client's next ReadyForQuery. */
+  readonly successor?: Receiver | undefined
   /** Without this method, ParameterStatus is not forwarded. */
   onParameter?(name: string, value: string): void
 }
@@ -282,6 +284,11 @@ export class ServerConnection implements SocketLease {
     }
     if (!isShown) this.#drop(bytes, at, end)
     if (replacement !== undefined) this.receiver?.write(replacement)
+
+    const successor = type === BACK.readyForQuery && isShown ? this.receiver?.successor : undefined
+    if (successor === undefined) return
+    this.#forwardTo(bytes, end)
+    this.receiver = successor
   }
 
   /** Forwards up to `end`, but keeps the trailing rows for the next chunk if a hold may follow them. */

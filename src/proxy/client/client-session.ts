@@ -51,6 +51,7 @@ type Phase = 'routing' | 'busy' | 'leaving' | 'ended'
 
 export class ClientSession implements Client, Receiver {
   readonly context: Context
+  readonly requests: RequestReader
   readonly servers: Servers
   readonly state: SessionState
   readonly statements = new PreparedStatements(() => this.servers.all)
@@ -71,7 +72,6 @@ export class ClientSession implements Client, Receiver {
   readonly #database: string
   readonly #log: RequestLog | undefined = statementLog.isOn ? new RequestLog(this) : undefined
   readonly #router = new Router(this, this.#log)
-  readonly #requests: RequestReader
   readonly #writes: WriteCounter
   #socket: Socket | undefined
   #reconnecting: AbortController | undefined
@@ -90,7 +90,7 @@ export class ClientSession implements Client, Receiver {
     this.onPrimary = context.statementsOf(login)
     this.primaryReadTime = new PrimaryReadTime(context.database.cluster.name, context.database.clock)
     this.#writes = new WriteCounter(context)
-    this.#requests = new RequestReader(context.maxMessageBytes, this.parameters, context)
+    this.requests = new RequestReader(context.maxMessageBytes, this.parameters, context)
   }
 
   get status(): number {
@@ -123,7 +123,7 @@ export class ClientSession implements Client, Receiver {
     this.output = new Output(socket, () => this.servers.primary)
     socket.on('data', (chunk: Buffer) => {
       if (this.#phase === 'ended' || this.#phase === 'leaving') return
-      this.#requests.push(chunk)
+      this.requests.push(chunk)
       this.#work()
     })
     socket.on('drain', () => {
@@ -191,7 +191,7 @@ export class ClientSession implements Client, Receiver {
     if (this.#isEnded) return
     const socket = this.#socket!
     const isHeldUp = this.#phase === 'busy' || this.#waiting !== undefined || this.#isCongested
-    const isPaused = isHeldUp && this.#requests.buffered > READ_AHEAD_BYTES
+    const isPaused = isHeldUp && this.requests.buffered > READ_AHEAD_BYTES
     if (isPaused !== socket.isPaused()) isPaused ? socket.pause() : socket.resume()
   }
 
@@ -207,7 +207,7 @@ export class ClientSession implements Client, Receiver {
     if (this.#isDraining && this.#isIdle && this.#waiting === undefined) this.end()
     // A closed socket has yet to say what its loss means.
     const mustWait = this.#isEnded || this.#isCongested || this.servers.primary?.isClosed === true
-    const request = mustWait ? undefined : (this.#waiting ?? this.#requests.next())
+    const request = mustWait ? undefined : (this.#waiting ?? this.requests.next())
     if (request === undefined) return false
 
     if (request.at(-1)!.type === FRONT.terminate) {

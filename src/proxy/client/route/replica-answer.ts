@@ -43,6 +43,8 @@ export class ReplicaAnswer implements Receiver {
   writes = false
   /** Why the client must not get this answer. */
   failure: Reroute | undefined
+  successor: ReplicaAnswer | undefined
+  #predecessor: ReplicaAnswer | undefined
   readonly #reader: Reader
   readonly #client: Client
   /** Takes the row behind a row limit. */
@@ -69,11 +71,14 @@ export class ReplicaAnswer implements Receiver {
     return this.#reader.request.at(-1)!.type === FRONT.flush
   }
 
-  /** Sends the request. */
-  send(): void {
+  /** Sends the request. `predecessor`: the last answer that is still on its way on this connection. */
+  send(predecessor?: ReplicaAnswer): void {
     const { connection } = this
     const { request } = this.#reader
-    connection.receiver = this
+    this.#predecessor = predecessor
+    if (predecessor === undefined) connection.receiver = this
+    else predecessor.successor = this
+
     if (this.#reader.versionChecks !== undefined) this.#checkVersions(this.#reader.versionChecks)
     let steps = this.#client.statements.stepsFor(connection, request)
     if (this.#isFlushed) {
@@ -136,7 +141,9 @@ export class ReplicaAnswer implements Receiver {
   leave(): void {
     const { connection } = this
     this.#isLeft = true
-    connection.receiver = undefined
+    this.#predecessor = undefined
+    if (connection.receiver === this) connection.receiver = undefined
+    if (this.successor === undefined) connection.setPaused(false)
     if (this.isHeld) this.#client.statements.retract(connection, this.#reader.request)
     if (!this.isWhole) connection.cut()
   }
@@ -192,6 +199,8 @@ export class ReplicaAnswer implements Receiver {
   }
 
   onProgress(): void {
+    this.#predecessor?.onProgress()
+
     const isLong = this.isHeld && this.#bytes > HOLD_BYTES && !this.hasError && this.#more === undefined
     if (!this.#isLeft && (this.isWhole || isLong || this.connection.isClosed)) this.#reader.onAnswer(this)
   }

@@ -19,7 +19,7 @@ import { countFurtherRead } from '../../../core/read/read-on-primary.ts'
 import type { RouteOptions } from '../../../core/read/read-options.ts'
 import type { Pass, Reading } from '../../../core/read/reading.ts'
 import type { Fence } from '../../../core/routing/fence.ts'
-import { ReadCost, type Run } from '../../../core/routing/read-cost.ts'
+import type { Run } from '../../../core/routing/read-cost.ts'
 import { Reroute } from '../../../core/routing/reroute.ts'
 import { codeOf, isCatalogError } from '../../../engines/postgres/driver/driver-errors.ts'
 import type { ProxyNode, SocketLease, Ticket } from '../../backend/engine.ts'
@@ -29,12 +29,14 @@ import { OtherSettingsError } from '../state/replica-settings.ts'
 import type { Request } from '../state/request-reader.ts'
 import type { Needs } from '../state/servers.ts'
 import { bindsTimeValue } from './binds-time-value.ts'
+import { FollowingReads } from './following-reads.ts'
 import { POSSIBLY_LOST } from './lost-writes.ts'
 import { because, tablesOf } from './obstacle.ts'
 import { onlyPrepares } from './preparation.ts'
 import { type Fallback, startsStatement } from './primary-request.ts'
 import { requestedGuarantee, scopeOf } from './read-scope.ts'
 import { ReplicaAnswer } from './replica-answer.ts'
+import { costOf, readCountOf } from './request-cost.ts'
 import { statementKey } from './statement-key.ts'
 
 const NOT_SERVED = Object.freeze({ result: undefined })
@@ -46,6 +48,8 @@ export class ReplicaRead {
   readonly client: Client
   readonly request: Request
   readonly needs: Needs
+  /** The reads that share this one's fence and round trip. */
+  readonly followers: FollowingReads | undefined
   /** See `Classified.versionCheck`. */
   versionChecks: string[] | undefined
   isCancelled = false
@@ -77,6 +81,7 @@ export class ReplicaRead {
     this.client = client
     this.request = request
     this.needs = needs
+    this.followers = FollowingReads.behind(request, client, needs)
     this.#scope = scopeOf(client)
     this.#onEnd = onEnd
   }
@@ -93,7 +98,9 @@ export class ReplicaRead {
       statement: isUncounted ? undefined : () => statementKey(this.request),
       cost: costOf(this.request),
       onMoved: releaseSlot => (this.#releaseSlot = releaseSlot),
-      tables: client.state.catalog.hasMarks ? () => tablesOf(this.request, client) : undefined,
+      tables: client.state.catalog.hasMarks
+        ? () => tablesOf(this.request.concat(this.followers?.steps ?? []), client)
+        : undefined,
       bookmark: client.bookmarks.of(this.#scope),
       on,
       usesClock,
@@ -159,6 +166,7 @@ export class ReplicaRead {
 
   #choose(): void {
     this.#leave()
+    this.followers?.drop()
     try {
       // The proxy's ladders have no cache.
       const pass = this.#reading.choose() as Pass<Ticket> | Promise<unknown>
@@ -244,6 +252,7 @@ export class ReplicaRead {
     this.#startTiming()
     this.#answer = new ReplicaAnswer(this, connection)
     this.#answer.send()
+    this.followers?.sendBehind(this.#answer)
   }
 
   #startTiming(): void {
@@ -320,11 +329,10 @@ export class ReplicaRead {
 
   #forward(answer: ReplicaAnswer, outcome: Outcome): void {
     const { cluster, executor } = this.client.context.database
-    let reads = 0
-    for (const step of this.request) if (startsStatement(step)) reads += step.shape!.statements.length
-    for (; reads > 1; reads--) countFurtherRead(cluster, outcome)
+    for (let reads = readCountOf(this.request); reads > 1; reads--) countFurtherRead(cluster, outcome)
     // The rest of a long answer depends on how fast the client reads.
     this.#run?.end(!answer.hasError)
+    this.followers?.noteServed(outcome, this.#source!)
     answer.forward()
     if (answer.isWhole) this.#finish(answer)
     else {
@@ -351,6 +359,7 @@ export class ReplicaRead {
   /** Leaves the request to the primary. Without an `outcome`, the core has found no server. */
   #giveUp(outcome?: Outcome): void {
     this.#leave()
+    this.followers?.drop()
     void Promise.resolve(this.#fallback(outcome)).then(this.#onEnd)
   }
 
@@ -359,6 +368,10 @@ export class ReplicaRead {
     const { reason, words } = because(outcome?.reason ?? 'no-replica')
     const note = isStricter && reason === 'behind' ? ', since its transaction needs a stronger guarantee than the client' : ''
     const isCounted = outcome !== undefined
+    const isChosen = isCounted && this.#failure === undefined && (costOf(this.request)?.waitMs ?? 0) === 0
+    // The primary is quiet only after the last follower, which says nothing about this read's cost.
+    if (isChosen && this.followers?.followToPrimary({ reason, words })) this.#run?.end(false)
+
     const { replicaErrors } = this.client.context.database.executor
     const onEnd = (isAnswered: boolean, hasError = true) => {
       this.#run?.end(isAnswered && !hasError)
@@ -377,10 +390,4 @@ export class ReplicaRead {
     this.#answer.leave()
     this.#answer = this.#onAnswered = undefined
   }
-}
-
-/** `undefined` unless the request runs exactly one text that reads, because the time of several belongs to none of them. */
-function costOf(request: Request): ReadCost | undefined {
-  const [only, other] = request.filter(step => startsStatement(step) && step.shape!.statements.length > 0)
-  return only === undefined || other !== undefined ? undefined : ReadCost.of(only.shape!)
 }

@@ -1,7 +1,8 @@
 /**
  * Sends each request of one client to a server, or answers it.
  *
- * The client changes servers only while no answer is outstanding and no request is open. Everything else goes to the
+ * The client changes servers only while no answer is outstanding and no request is open. Reads that are already queued follow
+ * the first of them to its server (`following-reads.ts`). Everything else goes to the
  * primary at once, in its order, and exactly once. Without a live session on the primary, nothing is served: an
  * operator locks a user out there.
  *
@@ -24,6 +25,7 @@ import * as wire from '../../wire/index.ts'
 import { FRONT, Refusal, STATUS } from '../../wire/index.ts'
 import { type Client, type Left, type Routed, UNDER_WAY } from '../state/client.ts'
 import type { Request } from '../state/request-reader.ts'
+import type { FollowingReads } from './following-reads.ts'
 import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.ts'
 import { mayMissLostWrite, warnOfLostWrite } from './lost-writes.ts'
 import { because, chooseDestination, type Destination, type Obstacle, type Pending, type ToReplica } from './obstacle.ts'
@@ -59,6 +61,8 @@ export class Router {
   /** The request that the proxy is working on, and that the primary does not have. */
   #current: 'none' | 'waiting' | 'cancelled' = 'none'
   #read: ReplicaRead | undefined
+  /** The followers of the last read. */
+  #followers: FollowingReads | undefined
   /** Ends a read's waits in the core. One serves all reads until it aborts, so the fast path allocates none. */
   #wait = new AbortController()
   #lastNode: Node | undefined
@@ -84,6 +88,8 @@ export class Router {
 
     const client = this.#client
     const { primary } = client.servers
+    if (primary !== undefined && this.#followers?.hasSent(request)) return this.#follow(request, primary, this.#followers)
+    this.#followers?.drop()
     if (primary === undefined) return this.#flow === 'discarding' ? this.#discard(request) : this.#reconnect(request)
 
     const isQuiet = primary.isQuiet && client.output.held === undefined
@@ -100,6 +106,17 @@ export class Router {
 
     const flushesNothing = isQuiet && request.length === 1 && last.type === FRONT.flush
     return flushesNothing ? undefined : this.#answerLocally(request, primary, isQuiet)
+  }
+
+  /** Serves a read that a replica has already. If that fails, the read is routed again. */
+  async #follow(request: Request, primary: ServerConnection, followers: FollowingReads): Promise<Left> {
+    this.#current = 'waiting'
+    const answer = await followers.serveNext()
+    if (answer === undefined) return await this.#afterWait(request, primary, undefined, () => request)
+
+    this.#current = 'none'
+    this.#log?.noteAnswered(request, { replica: answer.connection.node, hasFailed: answer.hasError })
+    return undefined
   }
 
   /** After an error, a server skips everything up to the next Sync. */
@@ -157,6 +174,9 @@ export class Router {
     if (destination.kind === 'primary') return onPrimary(destination)
     if (isQuiet) return this.#toReplica(request, primary, destination, onPrimary)
 
+    const ofLeader = this.#followers?.takeForPrimary(request)
+    if (ofLeader !== undefined) return onPrimary(ofLeader)
+
     const waitsUntilQuiet = destination.kind === 'replica' || client.context.waitForCatalog
     return waitsUntilQuiet ? request : onPrimary(destination)
   }
@@ -174,8 +194,9 @@ export class Router {
       this.#current = 'cancelled'
       this.#wait.abort()
       this.#wait = new AbortController()
-      await this.#read?.cancel()
-    } else if (primary !== undefined && (!primary.isQuiet || primary.expected.isOpen)) await primary.server.cancel()
+      await (this.#read ?? this.#followers)?.cancel()
+    } else if (this.#followers?.isRunning) await this.#followers.cancel()
+    else if (primary !== undefined && (!primary.isQuiet || primary.expected.isOpen)) await primary.server.cancel()
   }
 
   /** The client has gone. */
@@ -184,6 +205,7 @@ export class Router {
     if (this.#read !== undefined) this.#read.isCancelled = true
     this.#wait.abort()
     this.#read?.cut()
+    this.#followers?.drop()
   }
 
   readonly #describeLast = (): string => {
@@ -312,6 +334,7 @@ export class Router {
         client.fail(error)
       }
     })
+    this.#followers = this.#read.followers
     return this.#read.start(this.#wait.signal)
   }
 

@@ -6,7 +6,7 @@ import type { CommitGate } from './commit-gate.ts'
 import type { Output } from './output.ts'
 import type { PreparedStatements } from './prepared-statements.ts'
 import type { PrimaryReadTime } from './primary-read-time.ts'
-import type { Request } from './request-reader.ts'
+import type { Request, RequestReader } from './request-reader.ts'
 import type { Servers } from './servers.ts'
 import type { SessionState } from './session-state.ts'
 import type { Tokens } from './tokens.ts'
@@ -22,6 +22,7 @@ export type Left = Request | undefined | typeof UNDER_WAY
 /** The parts of one client's session. */
 export interface Client {
   readonly context: Context
+  readonly requests: Pick<RequestReader, 'peek'>
   readonly servers: Servers
   readonly state: SessionState
   readonly statements: PreparedStatements

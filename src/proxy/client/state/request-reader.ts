@@ -29,6 +29,9 @@ export class RequestReader {
   #bytes = 0
   /** The chunk that begins with the first of the steps, while they are its unchanged messages. */
   #chunk: Buffer | undefined
+  /** The requests that {@link peek} has read, and the error that has stopped it. */
+  readonly #queued: Request[] = []
+  #error: unknown
 
   constructor(maxMessageBytes: number, parameters: ReadonlyMap<string, string>, own: OwnSettings) {
     this.#own = own
@@ -48,6 +51,31 @@ export class RequestReader {
 
   /** Throws {@link ProtocolError}. */
   next(): Request | undefined {
+    const request = this.#queued.shift() ?? this.#readWhole()
+    if (request !== undefined) return request
+
+    // A server runs a statement without waiting for Sync, and sends an error at once. The client may be waiting for that.
+    const isDue = this.#messages.buffered === 0 && this.#steps.some(({ type }) => type === FRONT.execute)
+    return isDue || this.#steps.at(-1)?.isCopy ? this.#take() : undefined
+  }
+
+  /** A request that {@link next} will return, if it has arrived. A bad message fails only at its own turn. */
+  peek(index: number): Request | undefined {
+    try {
+      while (this.#queued.length <= index) {
+        const request = this.#readWhole()
+        if (request === undefined) break
+        this.#queued.push(request)
+      }
+    } catch (error) {
+      this.#error = error
+    }
+    return this.#queued[index]
+  }
+
+  #readWhole(): Request | undefined {
+    if (this.#error !== undefined) throw this.#error
+
     for (let message = this.#messages.next(); message !== undefined; message = this.#messages.next()) {
       const step = this.#stepOf(message)
       if (step.bytes !== message) this.#chunk = undefined
@@ -58,10 +86,7 @@ export class RequestReader {
       const endsCopy = step.isCopy && this.#messages.nextType !== FRONT.copyData
       if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || endsCopy || isCut) return this.#take()
     }
-
-    // A server runs a statement without waiting for Sync, and sends an error at once. The client may be waiting for that.
-    const isDue = this.#messages.buffered === 0 && this.#steps.some(({ type }) => type === FRONT.execute)
-    return isDue || this.#steps.at(-1)?.isCopy ? this.#take() : undefined
+    return undefined
   }
 
   #take(): Request {
