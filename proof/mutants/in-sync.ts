@@ -72,7 +72,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       missed('when the replica is admitted again'),
     ],
   ]),
-  ...mutantsOf('src/core/latest/latest-fences.ts', [
+  ...mutantsOf('src/modes/commit-wait/commit-wait-fences.ts', [
     [
       'settles-every-known-user',
       'session.causal.isInDoubt ||',

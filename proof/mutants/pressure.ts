@@ -21,7 +21,7 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'session-takes-whole-pool',
-      'return by !== undefined || (',
+      'return by?.caller !== undefined || (',
       'return (',
       full("one session's reads still take only half of the pool"),
     ],

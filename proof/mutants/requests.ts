@@ -218,7 +218,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       rule("a second mount's guarantee counts, in both directions"),
     ],
   ]),
-  ...mutantsOf('src/core/read/read-request.ts', [
+  ...mutantsOf('src/modes/sessions/session-mode.ts', [
     ['ladder-lacks-primary', "needs.primary === 'by-ladder'", 'true', rule('a ladder without the primary fails no request')],
   ]),
   ...mutantsOf('src/core/read/reads.ts', [['all-fall-back', 'needs.fallsBack', 'true', NO_PRIMARY]]),

@@ -1,7 +1,6 @@
 /** Sessions on simulated servers, with their reads, writes and transactions. */
 
 import type { Outcome } from '../../src/core/events/outcome.ts'
-import { type ReadScope, regionsFor } from '../../src/core/execution/execution-context.ts'
 import { scopeIds } from '../../src/core/position/scope-id.ts'
 import type { Ladder } from '../../src/core/routing/ladder.ts'
 import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
@@ -10,6 +9,7 @@ import { checkOptions, type Kinds } from '../../src/core/support/options.ts'
 import type { Executor } from '../../src/database/executor.ts'
 import type { OwnValue } from '../../src/modes/caches/own-values.ts'
 import { readSoonest } from '../../src/modes/regions/read-soonest.ts'
+import { type ReadScope, regionsFor } from '../../src/modes/scope.ts'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/modes/sessions/session/session.ts'
 import type { SimulatedLease } from './connection-pool.ts'
 import type { SimulatedNode } from './simulated-node.ts'

@@ -185,10 +185,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       isAppliedByAll: (floor, before) => isAppliedByReadable(floor, this.clock.wallNow() - before, this.cluster),
       positionAfter: (time, queried) => this.#samples.after(time, queried),
       region: this.cluster.region,
-      isCertain: session => this.executor.positions.isCertain(session),
+      isCertain: session => this.executor.modes.sessionPositions.isCertain(session),
       countRequest: (session, hasWritten) => this.executor.frequentCommits.countRequest(session, hasWritten),
       warn: recurringWarnings(this.cluster.name, this.log, 'request'),
-      keptOf: position => this.executor.positions.keptOf(position),
+      keptOf: position => this.executor.modes.sessionPositions.keptOf(position),
     }
   }
 
@@ -388,7 +388,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.executor.failover.close()
     this.executor.context.caches.close()
     this.executor.context.router.requests.close()
-    const admitting = this.executor.admission.admitAll()
+    const admitting = this.executor.modes.admission.admitAll()
     if (admitting !== undefined) await admitting
     await Promise.all(this.nodes.map(node => node.close()))
     if (this.executor.commitWait !== undefined) await this.executor.commitWait.ended()

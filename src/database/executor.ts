@@ -6,20 +6,20 @@
 import type { Cluster } from '../core/cluster/cluster.ts'
 import type { OperatorLog } from '../core/events/operator-log.ts'
 import type { EngineNode, Lease } from '../core/execution/engine.ts'
-import { type ExecutionContext, needsOf, type ReadScope, type Scope } from '../core/execution/execution-context.ts'
+import type { ExecutionContext } from '../core/execution/execution-context.ts'
 import { FailedSetups } from '../core/execution/failed-setups.ts'
 import type { FailoverWait } from '../core/execution/failover-wait.ts'
 import { InFlight } from '../core/execution/in-flight.ts'
 import { LogFlusher } from '../core/execution/log-flusher.ts'
+import type { Mode } from '../core/execution/mode.ts'
 import { PrimaryAccess } from '../core/execution/primary-access.ts'
 import { ReplicaErrors } from '../core/execution/replica-errors.ts'
 import { RequestGate } from '../core/execution/request-gate.ts'
-import { Admission } from '../core/fairness/admission.ts'
 import { LatestFences } from '../core/latest/latest-fences.ts'
 import { PositionChecks } from '../core/latest/position-checks.ts'
 import type { Node } from '../core/node/node.ts'
 import type { ReadOptions, RouteOptions } from '../core/read/read-options.ts'
-import type { Reading, WantedRead } from '../core/read/reading.ts'
+import type { Reading } from '../core/read/reading.ts'
 import { Reads, type SendRead } from '../core/read/reads.ts'
 import type { Clock } from '../core/time/clock.ts'
 import type { Transaction } from '../core/transaction/transaction.ts'
@@ -31,9 +31,9 @@ import { asWrite, type SendWrite, Writes } from '../core/write/writes.ts'
 import { CommitWait } from '../modes/commit-wait/commit-wait.ts'
 import { FrequentCommits } from '../modes/commit-wait/frequent-commits.ts'
 import { Commits } from '../modes/commits/commits.ts'
+import { Modes, type ScopeOrMode } from '../modes/modes.ts'
 import type { Callers } from '../modes/order/callers.ts'
-import { trackerOf } from '../modes/order/tracked-read.ts'
-import { Fences } from '../modes/sessions/fences/fences.ts'
+import type { ReadScope, Scope } from '../modes/scope.ts'
 import type { Session } from '../modes/sessions/session/session.ts'
 import type { Executor as PublicExecutor } from './public-executor.ts'
 
@@ -57,11 +57,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   readonly failedSetups: FailedSetups
   /** Holds requests while there is no primary. */
   readonly failover: FailoverWait
-  readonly admission: Admission
+  readonly modes: Modes<L, N>
   readonly positions: PositionChecks<L, N>
   /** The session of the present async context. The database object of a SQL engine sets this function. */
   currentSession: () => Session | undefined = () => undefined
-  readonly #gate: RequestGate<L, N>
   readonly #latest: LatestFences<L, N>
   readonly #reads: Reads<L, N>
   readonly #writes: Writes<L, N>
@@ -76,31 +75,28 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
     this.inFlight = new InFlight(cluster, (node, lease, reason) => context.nodes.get(node)?.cut(lease, reason))
     this.failedSetups = new FailedSetups(context)
-    this.admission = new Admission(context)
     const primary = new PrimaryAccess(context, this.inFlight)
     this.failover = primary.failover
     this.replicaErrors = new ReplicaErrors(context, this.failover)
 
-    const fences = new Fences(context, primary)
-    const gate = new RequestGate(context, this.admission, fences)
-    const latest = new LatestFences(context, fences)
-    this.#gate = gate
+    const gate = new RequestGate(context.watched)
+    const latest = new LatestFences(context)
+    const modes = new Modes({ context, gate, primary, latest })
+    this.modes = modes
     this.#latest = latest
     this.callers = latest.callers
-    this.positions = new PositionChecks({ gate, fences, latest, primary })
+    this.positions = new PositionChecks({ context, gate, latest, primary, recentFence: () => modes.recent?.fence() })
     this.frequentCommits = new FrequentCommits(context)
     this.commitWait = inSync && new CommitWait(inSync, context, this.frequentCommits, () => this.positions.latest())
 
     const { inFlight, replicaErrors, failedSetups, failover, commitWait, callers, positions } = this
     const commits = new Commits(context)
-    const trackRead = (read: WantedRead) => trackerOf(read, { context, latest })
-    this.#reads = new Reads({ context, gate, fences, inFlight, failover, latest, replicaErrors, failedSetups, trackRead })
+    this.#reads = new Reads({ context, inFlight, failover, latest, replicaErrors, failedSetups })
     context.router.waitingRoom.onWanted = new LogFlusher(context).want
-    this.#writes = new Writes(context, fences, primary, inFlight, commits, commitWait, callers)
+    this.#writes = new Writes(context, primary, inFlight, commits, commitWait, callers)
     this.#transactions = new TransactionStarter({
       context,
-      gate,
-      fences,
+      gate: modes.sessionGate,
       inFlight,
       failover,
       primary,
@@ -119,7 +115,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   /** Whether a statement is running, or waits for a primary or for the primary's position. */
   get isBusy(): boolean {
-    return this.inFlight.size > 0 || this.failover.size > 0 || this.#latest.isQuerying || this.backlogCount > 0
+    return this.inFlight.size > 0 || this.failover.size > 0 || this.#latest.queries.isQuerying || this.backlogCount > 0
   }
 
   /** How many reads of a burst have not begun yet. */
@@ -132,54 +128,51 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.context.nodes.get(node)!
   }
 
-  read<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
-    const session = typeof scope === 'object' ? scope : undefined
-    if (session !== undefined && !this.admission.admitsAtOnce(session))
-      return this.admission.admit(session, options.signal, () => this.read(scope, options, send))
+  /** Resolve a statement's mode once, where it enters. The methods below take the mode in place of its scope. */
+  modeOf(scope: Scope): Mode {
+    return this.modes.of(scope)
+  }
 
-    // A read that opts out does not wait for the session's writes from other regions.
-    const awaited = options.guarantee === 'eventual' ? undefined : session
-    if (!hasWaited && !this.#gate.isReady(awaited, true)) {
-      return this.#gate.whenReady(awaited, options.signal, () => this.read(scope, options, send, true))
-    }
+  read<R>(scope: ScopeOrMode, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
+    const mode = this.modes.of(scope)
+    const purpose = options.guarantee === 'eventual' ? 'eventual-read' : 'read'
+    if (mode.isReady(purpose)) return this.#read(mode, options, send)
+    return mode.whenReady(purpose, options.signal, () => this.#read(mode, options, send))
+  }
 
-    const needs = needsOf(scope, options)
+  #read<R>(mode: Mode, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
+    const { session } = mode
+    const needs = mode.needs(options)
     const isUncounted = session?.served.isUncounted === true || options.isUncounted === true
-    if (needs.primary !== 'only') return this.#reads.run({ session, needs, options, send, isUncounted })
+    if (needs.primary !== 'only') return this.#reads.run({ mode, session, needs, options, send, isUncounted })
 
     const { signal, bookmark, isStream } = options
-    return this.write(scope, { read: { needs }, signal, handler: options, bookmark, isStream }, asWrite(send))
+    return this.write(mode, { read: { needs }, signal, handler: options, bookmark, isStream }, asWrite(send))
   }
 
   /** As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
   startRead(scope: ReadScope, options: RouteOptions): Reading<L, N> | Promise<Reading<L, N>> {
-    const session = typeof scope === 'object' ? scope : undefined
-    const read = { session, options, needs: needsOf(scope, options) }
-    const isAdmitted = session === undefined || this.admission.admitsAtOnce(session)
-    if (isAdmitted && this.#gate.isReady(session, true)) return this.#reads.start(read)
-    return this.#gate.whenReady(session, options.signal, async () => this.#reads.start(read))
+    const mode = this.modes.of(scope)
+    const read = { mode, session: mode.session, options, needs: mode.needs(options) }
+    if (mode.isReady('read')) return this.#reads.start(read)
+    return mode.whenReady('read', options.signal, async () => this.#reads.start(read))
   }
 
-  write<R>(given: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
-    const scope = this.authorOf(given, options.consequences)
-    const session = typeof scope === 'object' ? scope : undefined
-    if (session !== undefined && !this.admission.admitsAtOnce(session))
-      return this.admission.admit(session, options.signal, () => this.write(scope, options, send))
-    if (this.#gate.isReady(session)) return this.#writes.write(scope, options, send)
-    return this.#gate.whenReady(
-      session,
-      options.signal,
-      () => this.#writes.write(scope, options, send),
-      options.read === undefined,
-    )
+  write<R>(scope: ScopeOrMode, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
+    const mode = this.modes.of(this.authorOf(scope, options.consequences))
+    if (mode.isReady('write')) return this.#writes.write(mode, options, send)
+
+    const purpose = options.read === undefined ? 'write' : 'read'
+    return mode.whenReady(purpose, options.signal, () => this.#writes.write(mode, options, send))
   }
 
   /** The scope of a statement on the primary. Only reads can opt out, so the current session gets an `eventual` write. */
-  authorOf(scope: Scope, consequences: Consequences | undefined): Scope {
-    return scope === 'eventual' && consequences?.recordsPosition ? (this.currentSession() ?? scope) : scope
+  authorOf<S extends ScopeOrMode>(scope: S, consequences: Consequences | undefined): S | Session {
+    const isEventual = scope === 'eventual' || scope === this.modes.of('eventual')
+    return isEventual && consequences?.recordsPosition ? (this.currentSession() ?? scope) : scope
   }
 
-  begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
-    return this.#transactions.begin(scope, options, link)
+  begin<K extends L>(scope: ScopeOrMode, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
+    return this.#transactions.begin(this.modes.of(scope), options, link)
   }
 }

@@ -41,10 +41,10 @@ export function otherRegion<L extends Lease, S extends NodeSpec, N extends Engin
     async locate(written, isUnsure) {
       const own = session(undefined, { quiet: true })
       own.causal.join({ ...EMPTY_HISTORY, writes: written, uncertain: isUnsure })
-      const isCertain = await executor.positions.isCertain(own)
+      const isCertain = await executor.modes.sessionPositions.isCertain(own)
       if (own.history.uncertain || !cluster.writable) return undefined
       const all = allWrites(own.history)
-      const position = isCertain ? all : await executor.positions.keptOf(all)
+      const position = isCertain ? all : await executor.modes.sessionPositions.keptOf(all)
       // Somebody waits for this position. The process that wrote it may have ended before it wrote a row. Or there was no write,
       // and the server's log has grown by itself.
       for (const entry of position.entries) executor.context.regions?.ownLog.announce(entry)

@@ -1,9 +1,9 @@
 /** Mutants of the code for several regions that take writes. */
 import type { Mutant } from './mutant.ts'
 
-const GATE = 'src/core/execution/request-gate.ts'
+const GATE = 'src/modes/sessions/session-gate.ts'
 const TABLE = 'proof/simulated/region-table.ts'
-const ARRIVING = 'const arriving = session && regions?.before(session, !mayWrite)'
+const ARRIVING = 'const arriving = regions.before(session, !mayWrite)'
 const focus = { regions: true }
 
 export const REGION_MUTANTS: readonly Mutant[] = [
@@ -54,7 +54,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
       {
         file: GATE,
         find: ARRIVING,
-        replace: 'const arriving = mayWrite ? undefined : session && regions?.before(session, true)',
+        replace: 'const arriving = mayWrite ? undefined : regions.before(session, true)',
       },
     ],
     focus,

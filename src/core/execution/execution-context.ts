@@ -3,15 +3,14 @@
 import type { SessionCaches } from '../../modes/caches/session-cache.ts'
 import type { InSync } from '../../modes/commit-wait/in-sync.ts'
 import type { SampledLag } from '../../modes/dry-run/replicas-off.ts'
-import type { OtherRegion, Regions } from '../../modes/regions/regions.ts'
+import type { Regions } from '../../modes/regions/regions.ts'
 import type { PendingShares } from '../../modes/sessions/fences/pending-shares.ts'
-import type { ReadFacts, ReadNeeds } from '../../modes/sessions/session/request-needs.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
 import type { AdmissionOptions } from '../fairness/admission.ts'
 import type { Node } from '../node/node.ts'
-import type { Guarantee, TokenlessGuarantee } from '../position/guarantee.ts'
+import type { Guarantee } from '../position/guarantee.ts'
 import type { Position } from '../position/position.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import { COMMITTED, termsOf, type WritePolicy } from '../routing/write-policy.ts'
@@ -20,34 +19,6 @@ import type { Engine, EngineNode, FullServerRules, Lease, NodeSpec } from './eng
 import type { LostWrites } from './errors.ts'
 import type { LostWriteDetector } from './lost-write-detector.ts'
 import type { RetryRule } from './replica-errors.ts'
-
-/**
- * Says for whom a statement runs, and so where it may run:
- *
- * - A session: on a server that has reached the session's position.
- * - `eventual`: for no session, on any replica.
- * - `latest`: for no session, on a server that has every acknowledged commit.
- * - `commit-wait`: for no session, on a server that has every write that was acknowledged with commit wait.
- * - `primary`: for no session, on the primary.
- */
-export type Scope = ReadScope | 'primary'
-
-/** A {@link Scope} in which a replica may serve. */
-export type ReadScope = Session | 'eventual' | TokenlessGuarantee
-
-/** What a read needs that begins now. */
-export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
-  if (typeof scope === 'object') return scope.needsOf(read)
-
-  const requested = read?.guarantee === 'read-your-writes' ? undefined : read?.guarantee
-  return { guarantee: requested ?? (scope === 'primary' ? 'eventual' : scope), primary: 'by-ladder' }
-}
-
-/** The other regions that should be asked for this read, since they have writes that have not arrived. `undefined`: none. */
-export function regionsFor(scope: Scope, read: ReadFacts, regions: Regions | undefined): readonly OtherRegion[] | undefined {
-  const others = typeof scope === 'object' ? regions?.elsewhere(scope) : undefined
-  return others?.length && needsOf(scope, read).mayLeaveRegion ? others : undefined
-}
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
   readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'readLog'> & FullServerRules & RetryRule
@@ -76,7 +47,7 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   /** In a dry run: the last samples of the replicas' lag. */
   readonly sampledLag?: () => SampledLag | undefined
   /** The ladder while replicas are on. */
-  readonly configuredLadder?: Ladder
+  readonly configuredLadder: Ladder
   readonly lostWrites: LostWrites
   /** See the option of this name. Default 0. */
   readonly failoverWaitMs?: number | undefined

@@ -3,7 +3,6 @@
  * there must still take writes, in the timeline that Tidemark knows as the present one.
  */
 
-import type { Session } from '../../modes/sessions/session/session.ts'
 import type { ConnectionWait } from '../fairness/connection-wait.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { Node } from '../node/node.ts'
@@ -18,6 +17,7 @@ import type { ExecutionContext, NodeLease } from './execution-context.ts'
 import type { FailoverRetry } from './failover-retry.ts'
 import { FailoverWait, type PrimaryNeed } from './failover-wait.ts'
 import type { InFlight } from './in-flight.ts'
+import type { Mode } from './mode.ts'
 import { noteError } from './node-errors.ts'
 import { SlowAddress } from './slow-address.ts'
 
@@ -26,7 +26,7 @@ const MAX_TRIES = 3
 
 export interface PrimaryWait extends Omit<ConnectionWait, 'leftMs'> {
   /** If it knows of a newer primary than this process, that one is looked for first. Its caller is the default `caller`. */
-  readonly session?: Session | undefined
+  readonly mode?: Mode | undefined
   /** Knows how much of the user's connection timeout the request has used already. */
   readonly retry?: FailoverRetry
 }
@@ -65,9 +65,9 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
 
   /** Waits for a connection to the primary. Rejects with the driver's error, or {@link NoPrimaryError}. */
   async acquire(wait: PrimaryWait = {}): Promise<NodeLease<L>> {
-    const { signal, session, share } = wait
-    const { cluster, monitor, lostWriteDetector } = this.#context
-    const finding = session === undefined ? undefined : lostWriteDetector.findLaterPrimary(session)
+    const { signal, mode, share } = wait
+    const { cluster, monitor } = this.#context
+    const finding = mode?.findLaterPrimary?.()
     if (finding !== undefined) await untilAborted(finding, signal)
 
     let hasReconnected = false
@@ -166,7 +166,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
 
   /** Waits in the pool of `node`. Resolves to `undefined` if the node is replaced or lost meanwhile. */
   #waitForConnection(node: Node, wait: PrimaryWait): Promise<L | undefined> {
-    const { signal, session, caller = session?.caller, share } = wait
+    const { signal, mode, caller = mode?.caller, share } = wait
     const spentMs = wait.retry?.spentMs ?? 0
     const leftMs = spentMs > 0 && node.waitLimitMs !== undefined ? Math.max(1, node.waitLimitMs - spentMs) : undefined
     const acquire = (own: AbortSignal) => acquireFrom(this.#context.nodes.get(node)!, { signal: own, caller, leftMs, share })

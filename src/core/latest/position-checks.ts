@@ -1,20 +1,40 @@
 /** Answers questions about positions that arise outside a routed statement. Each one first waits for the request gate. */
 
-import type { Fences } from '../../modes/sessions/fences/fences.ts'
-import type { Session } from '../../modes/sessions/session/session.ts'
+import { replicaTarget } from '../cluster/target.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { PrimaryAccess } from '../execution/primary-access.ts'
 import type { RequestGate } from '../execution/request-gate.ts'
-import type { Position } from '../position/position.ts'
-import type { Fence } from '../routing/fence.ts'
+import type { Node } from '../node/node.ts'
+import { Position } from '../position/position.ts'
+import { entriesOf, type Fence, isOvertaken, opens, splitPosition } from '../routing/fence.ts'
+import { type WaitAllowance, whileWaiting } from '../routing/wait-allowance.ts'
+import { untilAborted } from '../time/until-aborted.ts'
 import type { HeldCommits } from './held-commits.ts'
-import type { KeptRead, LatestFences } from './latest-fences.ts'
+import { fenceAt, type LatestFences } from './latest-fences.ts'
+
+/** A read on a replica's connection that the caller has kept. */
+export interface KeptRead<L extends Lease> {
+  readonly node: Node
+  readonly lease: L
+  /** How long to wait for the replica. With 0, its position is queried once. */
+  readonly budgetMs: number
+  /** What that wait counts against. Default: nothing. */
+  readonly allowance?: WaitAllowance | undefined
+  readonly signal?: AbortSignal | undefined
+  /** The read has commit wait, so only the writes that were acknowledged with it count. */
+  readonly isRecentEnough: boolean
+  /** No other server can serve the read, so it also waits for a silent primary. */
+  readonly isPinned: boolean
+}
 
 interface PositionParts<L extends Lease, N extends EngineNode<L>> {
-  readonly gate: RequestGate<L, N>
-  readonly fences: Fences<L, N>
+  readonly context: ExecutionContext<L, N>
+  readonly gate: RequestGate
   readonly latest: LatestFences<L, N>
   readonly primary: PrimaryAccess<L, N>
+  /** For `KeptRead.isRecentEnough`: a position that is enough without a query. `undefined`: there is none. */
+  readonly recentFence: () => Extract<Fence, { readonly kind: 'at' }> | undefined
 }
 
 export class PositionChecks<L extends Lease, N extends EngineNode<L>> {
@@ -31,7 +51,10 @@ export class PositionChecks<L extends Lease, N extends EngineNode<L>> {
 
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   latest(): Promise<Position | undefined> {
-    return this.#parts.gate.whenReady(undefined, undefined, () => this.#parts.latest.position())
+    return this.#parts.gate.whenReady(undefined, async () => {
+      const latest = await this.#parts.latest.queries.fetch()
+      return latest && Position.of(entriesOf(latest))
+    })
   }
 
   /**
@@ -39,25 +62,28 @@ export class PositionChecks<L extends Lease, N extends EngineNode<L>> {
    * only when the read's `signal` aborts.
    */
   reachesLatest(read: KeptRead<L>): Promise<boolean> {
-    const waitForPosition = read.isPinned ? () => this.#parts.primary.position(read.signal) : undefined
-    return this.#parts.gate.whenReady(undefined, read.signal, () => this.#parts.latest.reaches(read, waitForPosition))
+    return this.#parts.gate.whenReady(read.signal, () => this.#reaches(read))
   }
 
-  /**
-   * Whether Tidemark knows a position that includes everything that the session's reads must see. `false`: the position
-   * of a write is not known, a write may be lost, or it has not arrived from another region. Never rejects.
-   */
-  isCertain(session: Session): Promise<boolean> {
-    return this.#parts.gate.whenReady(session, undefined, () => this.#parts.fences.isCertain(session))
-  }
+  async #reaches({ node, lease, budgetMs, allowance, signal, isRecentEnough, isPinned }: KeptRead<L>): Promise<boolean> {
+    const { context, primary, recentFence } = this.#parts
+    const { clock, cluster, router, monitor } = context
+    const { queries } = this.#parts.latest
 
-  /** The fence of a read that the caller itself sends to the primary. Computing it reports a lost write. */
-  fenceOnPrimary(session: Session): Promise<Fence> {
-    return this.#parts.gate.whenReady(undefined, undefined, async () => this.#parts.fences.onPrimary(session, undefined))
-  }
+    const recent = isRecentEnough ? recentFence() : undefined
+    const fetched = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(queries.fetch(), signal)
+    const late = fetched === undefined && isPinned ? await primary.position(signal) : undefined
+    const latest = late?.isZero === false ? splitPosition(late) : fetched
+    if (latest === undefined) return false
 
-  /** After a failover, converts `position` to the new primary's log, without writes that may be lost. Never rejects. */
-  keptOf(position: Position): Promise<Position> {
-    return this.#parts.gate.whenReady(undefined, undefined, () => this.#parts.fences.keptOf(position))
+    const fence = fenceAt(latest)
+    const waitForReplica = () => router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
+    if (!opens(fence, node) && budgetMs === 0) await untilAborted(monitor.poll(node), signal)
+    else if (!opens(fence, node)) await whileWaiting(allowance, clock, waitForReplica())
+    return (
+      opens(fence, node) &&
+      lease.incarnation === node.incarnation &&
+      (late?.entries ?? [latest]).some(({ lineage }) => lineage === cluster.timeline)
+    )
   }
 }

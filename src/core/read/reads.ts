@@ -4,9 +4,7 @@ import { type OwnValue, ownResult, readOwn } from '../../modes/caches/own-values
 import { isQuorum } from '../../modes/quorum/quorum.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
-import { needsOf } from '../execution/execution-context.ts'
 import { FailoverRetry } from '../execution/failover-retry.ts'
-import type { RequestGate } from '../execution/request-gate.ts'
 import type { Caller } from '../fairness/fair-queue.ts'
 import { isReadPool, READ_POOL } from '../fairness/pool-shares.ts'
 import { ReadBacklog } from '../fairness/read-backlog.ts'
@@ -17,6 +15,7 @@ import type { CacheEntry } from '../routing/ladder.ts'
 import type { Run } from '../routing/read-cost.ts'
 import { NotServedError } from '../walk/not-served-error.ts'
 import type { ReadAnswer, ReadForm } from './read-form.ts'
+import { needsWithoutSession } from './read-needs.ts'
 import type { ReadOptions } from './read-options.ts'
 import { Reading, type ReadingParts, type WantedRead } from './reading.ts'
 
@@ -41,16 +40,11 @@ export interface Read<L extends Lease, R> extends WantedRead {
   readonly attempt?: ReadAttempt<L, R>
 }
 
-export interface ReadsParts<L extends Lease, N extends EngineNode<L>> extends ReadingParts<L, N> {
-  /** A read that starts over waits here again, because a new primary may still lack the session's writes from other regions. */
-  readonly gate: RequestGate<L, N>
-}
-
 export class Reads<L extends Lease, N extends EngineNode<L>> {
   readonly backlog: ReadBacklog
-  readonly #parts: ReadsParts<L, N>
+  readonly #parts: ReadingParts<L, N>
 
-  constructor(parts: ReadsParts<L, N>) {
+  constructor(parts: ReadingParts<L, N>) {
     this.#parts = parts
     this.backlog = new ReadBacklog(parts.context.clock)
   }
@@ -113,10 +107,10 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
 
   /** Transactions and streams may wait for another read, so they must not hold its place. */
   #runInBacklog<R>(read: Read<L, R>): Promise<R> {
-    const { session, isTransaction, options } = read
+    const { mode, isTransaction, options } = read
     if (isTransaction || options.isStream) return this.#runByNeeds(read)
 
-    return this.backlog.run(session?.caller ?? lineOf(read), options.signal, backlogMs => {
+    return this.backlog.run(mode.caller ?? lineOf(read), options.signal, backlogMs => {
       read.backlogMs = backlogMs
       return this.#runByNeeds(read)
     })
@@ -141,7 +135,8 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     if (waiting === undefined) return this.read(read)
 
     await waiting
-    return this.#parts.gate.whenReady(read.session, read.options.signal, () => this.read(read))
+    // A new primary may still lack what the read has waited for at its start.
+    return read.mode.whenReady('read', read.options.signal, () => this.read(read))
   }
 
   #readOwn<R>(session: Session, own: OwnValue<R>, read: Read<L, R>): Promise<R> {
@@ -158,7 +153,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   async #fallBack<R>(read: Read<L, R>, error: unknown): Promise<R> {
     if (!(error instanceof NotServedError) || this.#parts.context.cluster.writable) throw error
 
-    const result = await this.read(Object.assign(read, { needs: needsOf('eventual') }))
+    const result = await this.read(Object.assign(read, { needs: needsWithoutSession('eventual') }))
     read.session!.warn(WITHOUT_PRIMARY)
     return result
   }

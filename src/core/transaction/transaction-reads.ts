@@ -1,14 +1,16 @@
 /** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
 
-import { optInOf, type ReadFacts } from '../../modes/sessions/session/request-needs.ts'
+import { optInOf } from '../../modes/sessions/session/request-needs.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
 import { publish } from '../events/events.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
-import { type ExecutionContext, needsOf } from '../execution/execution-context.ts'
+import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import { isTokenless } from '../position/guarantee.ts'
+import type { ReadFacts } from '../read/read-needs.ts'
+import { needsWithoutSession } from '../read/read-needs.ts'
 import { noteRead } from '../read/read-on-primary.ts'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.ts'
 import type { Step } from './transaction-steps.ts'
@@ -96,7 +98,7 @@ export class TransactionReads<L extends Lease> {
     const plain: Fence = session?.causal.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
     const fence = own?.kind === 'possibly-lost' ? own : plain
 
-    const needs = needsOf(session ?? 'primary', { guarantee })
+    const needs = session?.needsOf({ guarantee }) ?? needsWithoutSession('eventual', { guarantee })
     const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason, needs }
     return noteRead(read, undefined, cluster)
   }

@@ -1,18 +1,15 @@
 /** Chooses the server for a transaction, and takes the connection that the `Transaction` keeps. */
 
 import { isBoundToRequest } from '../../modes/order/request-order.ts'
-import type { Fences } from '../../modes/sessions/fences/fences.ts'
-import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Served } from '../events/outcome.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
-import { type ExecutionContext, type NodeLease, needsOf, type Scope } from '../execution/execution-context.ts'
+import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import { FailoverRetry } from '../execution/failover-retry.ts'
 import type { PrimaryNeed } from '../execution/failover-wait.ts'
+import type { Mode } from '../execution/mode.ts'
 import type { PrimaryAccess } from '../execution/primary-access.ts'
-import { checkArrived } from '../execution/primary-replaced.ts'
-import type { RequestGate } from '../execution/request-gate.ts'
 import type { RouteOptions } from '../read/read-options.ts'
-import { ladderFor } from '../read/read-request.ts'
+import { ladderInUse } from '../read/read-request.ts'
 import type { Read, ReadAttempt, Reads } from '../read/reads.ts'
 import { isForReplicasOnly } from '../routing/replicas-only.ts'
 import { Reroute } from '../routing/reroute.ts'
@@ -30,8 +27,6 @@ export interface BeginOptions extends RouteOptions {
 
 interface StarterParts<L extends Lease, N extends EngineNode<L>> extends TransactionContext<L> {
   readonly context: ExecutionContext<L, N>
-  readonly gate: RequestGate<L, N>
-  readonly fences: Fences<L, N>
   readonly primary: PrimaryAccess<L, N>
   readonly reads: Reads<L, N>
 }
@@ -44,14 +39,14 @@ export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** See `Executor.begin`. */
-  async begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
+  async begin<K extends L>(mode: Mode, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
     const { context, inFlight } = this.#parts
-    const session = typeof scope === 'object' ? scope : undefined
+    const { session } = mode
     const onPrimary = (leased: NodeLease<L>) => new Transaction(this.#parts, link, keepLease(leased, link, inFlight))
-    if (!options.readOnly || scope === 'primary') return onPrimary(await this.#primaryToWrite(session, options))
+    if (!options.readOnly || mode.isPrimaryOnly) return onPrimary(await this.#primaryToWrite(mode, options))
 
-    const needs = needsOf(scope, options)
-    if (needs.primary === 'only') return onPrimary(await this.#primaryToRead(session!, options))
+    const needs = mode.needs(options)
+    if (needs.primary === 'only') return onPrimary(await this.#primaryToRead(mode, options))
 
     const attempt: ReadAttempt<L, KeptLease<L, K>> = async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
@@ -68,43 +63,47 @@ export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
     }
     let releaseSlot: (() => void) | undefined
     const routing: RouteOptions = { ...options, onMoved: release => (releaseSlot = release) }
-    const { result, outcome } = await this.#route(scope, { needs, options: routing, attempt, isUncounted: true })
+    const { result, outcome } = await this.#route({ mode, session, needs, options: routing, attempt, isUncounted: true })
 
-    const read = { session, needs, options }
+    const read = { mode, session, needs, options }
     return new Transaction(this.#parts, link, result, {
       outcome,
       scopes: options.scopes,
       bookmark: options.bookmark ?? session?.bookmark,
-      isForReplicasOnly: isForReplicasOnly({ on: options.on, ladder: ladderFor(read, context) }),
-      isBoundToRequest: isBoundToRequest(read, context),
+      isForReplicasOnly: isForReplicasOnly({ on: options.on, ladder: ladderInUse(read, context) }),
+      isBoundToRequest: isBoundToRequest(read),
       releaseSlot,
     })
   }
 
   /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */
-  #primaryToRead(session: Session, { signal, share }: BeginOptions): Promise<NodeLease<L>> {
+  #primaryToRead(mode: Mode, { signal, share }: BeginOptions): Promise<NodeLease<L>> {
     const retry = new FailoverRetry(this.#parts.failover)
     const attempt = async (): Promise<NodeLease<L>> => {
-      await untilAborted(Promise.resolve(this.#parts.fences.onPrimary(session, signal)), signal)
-      const leased = await this.#parts.primary.acquireOrWait({ need: 'read', retry, signal, session, share })
-      return leased === undefined ? attempt() : checkArrived(session, leased)
+      await untilAborted(Promise.resolve(mode.fenceOnPrimary?.(signal)), signal)
+      const leased = await this.#parts.primary.acquireOrWait({ need: 'read', retry, signal, mode, share })
+      if (leased === undefined) return attempt()
+      mode.checkPrimary?.(leased.lease)
+      return leased
     }
-    return this.#parts.gate.whenReady(session, signal, attempt)
+    return mode.whenReady('read', signal, attempt)
   }
 
   /** Lets the ladder choose the node. `attempt` takes over the connection. */
-  async #route<R>(scope: Scope, wanted: Omit<Read<L, R>, 'session'>): Promise<Served<R>> {
-    const read = { ...wanted, session: typeof scope === 'object' ? scope : undefined, isTransaction: true }
-    const result = await this.#parts.gate.whenReady(read.session, read.options.signal, () => this.#parts.reads.run(read))
+  async #route<R>(wanted: Read<L, R>): Promise<Served<R>> {
+    const read = { ...wanted, isTransaction: true }
+    const result = await read.mode.whenReady('read', read.options.signal, () => this.#parts.reads.run(read))
     return { result, outcome: read.outcome! }
   }
 
-  #primaryToWrite(session: Session | undefined, { need = 'write', signal, share }: BeginOptions): Promise<NodeLease<L>> {
+  #primaryToWrite(mode: Mode, { need = 'write', signal, share }: BeginOptions): Promise<NodeLease<L>> {
     const retry = new FailoverRetry(this.#parts.failover)
     const attempt = async (): Promise<NodeLease<L>> => {
-      const leased = await this.#parts.primary.acquireOrWait({ need, retry, signal, session, share })
-      return leased === undefined ? attempt() : checkArrived(session, leased)
+      const leased = await this.#parts.primary.acquireOrWait({ need, retry, signal, mode, share })
+      if (leased === undefined) return attempt()
+      mode.checkPrimary?.(leased.lease)
+      return leased
     }
-    return this.#parts.gate.whenReady(session, signal, attempt, true)
+    return mode.whenReady('write', signal, attempt)
   }
 }

@@ -33,13 +33,13 @@ import type { Callers } from '../../modes/order/callers.ts'
 import { orderBookmarkOf, RequestRead, requestBookmarkOf, requestSourceOf } from '../../modes/order/request-order.ts'
 import type { LastWrite } from '../../modes/sessions/session/last-write.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
+import type { SessionGate } from '../../modes/sessions/session-gate.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import { OutcomeUnknownError } from '../execution/errors.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { FailoverWait } from '../execution/failover-wait.ts'
 import type { InFlight, Use } from '../execution/in-flight.ts'
-import type { RequestGate } from '../execution/request-gate.ts'
 import type { PositionChecks } from '../latest/position-checks.ts'
 import type { Node } from '../node/node.ts'
 import { type Source, sourceOf } from '../node/source.ts'
@@ -71,7 +71,7 @@ export interface TransactionContext<L extends Lease> {
   readonly callers: Callers
   readonly failover: FailoverWait
   readonly commits: Pick<Commits<L, EngineNode<L>>, 'entered' | 'acknowledged'>
-  readonly gate: Pick<RequestGate<L, EngineNode<L>>, 'waitForOtherRegions'>
+  readonly gate: Pick<SessionGate, 'waitForOtherRegions'>
   readonly positions: Pick<PositionChecks<L, EngineNode<L>>, 'reachesLatest'>
 }
 

@@ -75,5 +75,5 @@ export class PrimarySlots {
  * a plain pool's throughput, so they may use all. A session that waits still gets the next free slot, because it has fewer.
  */
 function hasOneCaller({ by, guarantee }: ReadRequest, inPool: boolean): boolean {
-  return by !== undefined || (guarantee !== 'latest' && !inPool)
+  return by?.caller !== undefined || (guarantee !== 'latest' && !inPool)
 }

@@ -54,7 +54,7 @@ export interface ReadRequest {
   readonly guarantee: Guarantee | undefined
   readonly signal?: AbortSignal | undefined
   /** On whose behalf the read runs, for sharing the primary's slots. All reads without a caller share one line. */
-  readonly by?: { readonly caller: Caller } | undefined
+  readonly by?: { readonly caller?: Caller } | undefined
   /** The application's pool that has sent the read. */
   readonly share?: Share | undefined
   /** Why the fence is higher than the session's tokens. */

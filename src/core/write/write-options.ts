@@ -2,13 +2,13 @@
 
 import type { OwnValue } from '../../modes/caches/own-values.ts'
 import type { Bookmark } from '../../modes/order/bookmark.ts'
-import type { ReadNeeds } from '../../modes/sessions/session/request-needs.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Lease } from '../execution/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { ScopeId } from '../position/scope-id.ts'
+import type { ReadNeeds } from '../read/read-needs.ts'
 import type { WritePolicy } from '../routing/write-policy.ts'
 import type { Consequences } from './consequences.ts'
 

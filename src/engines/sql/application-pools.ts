@@ -1,8 +1,8 @@
 /** Makes the pools that an application gets, and decides in which scope each of them runs a statement. */
 
-import type { Scope } from '../../core/execution/execution-context.ts'
 import type { Guarantee } from '../../core/position/guarantee.ts'
 import { isTokenless } from '../../core/position/guarantee.ts'
+import type { Scope } from '../../modes/scope.ts'
 import type { Assembly } from './assemble.ts'
 import type { DatabaseTypes, PoolKind, PoolParts } from './dialect.ts'
 import type { PoolSide } from './options/query-options.ts'

@@ -31,7 +31,7 @@ import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
-import { type Ladders, ladderFor, type WantedRead } from '../../core/read/read-request.ts'
+import type { Ladders, WantedRead } from '../../core/read/read-request.ts'
 import { entriesOf, type Fence, opens, splitPosition } from '../../core/routing/fence.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
 import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../../core/routing/primary.ts'
@@ -143,7 +143,7 @@ export function requestSourceOf(source: Source): Source {
 }
 
 /** Whether a read must see what its request has seen. A `latest` read does so anyway. */
-export function isBoundToRequest(read: WantedRead, ladders: Ladders, ladder = ladderFor(read, ladders, true)): boolean {
+export function isBoundToRequest(read: WantedRead, ladder = read.mode.ladder(read)): boolean {
   const { needs, options } = read
   if (needs.guarantee !== 'read-your-writes' || options.scopes !== undefined || options.on === 'replica') return false
   return ladder.some(fallsBackToPrimary)
@@ -156,7 +156,7 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
   const bookmark = orderBookmarkOf(lagCheckOf ?? read.session, { side, share, scopes, guarantee }, latest.callers)
   if (bookmark === undefined) return undefined
 
-  const ladder = ladderFor(read, context, true)
+  const ladder = read.mode.ladder(read)
   const isPrimaryOnly = ladder.every(usesOnlyPrimary)
   if (isPrimaryOnly) return undefined
 
@@ -164,7 +164,7 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
     const isBound = on !== 'replica' && ladder.some(fallsBackToPrimary)
     return new RequestRead(context, latest.callers, bookmark, isBound, bookmark)
   }
-  return new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context, ladder), lagCheckOf?.bookmark)
+  return new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, ladder), lagCheckOf?.bookmark)
 }
 
 /**

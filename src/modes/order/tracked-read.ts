@@ -13,7 +13,7 @@ import { type Source, sourceOf } from '../../core/node/source.ts'
 import type { Attempt, Pass } from '../../core/read/attempt.ts'
 import { freshnessOf } from '../../core/read/freshness-of.ts'
 import type { ReadAnswer, ReadForm } from '../../core/read/read-form.ts'
-import { ladderFor, type ReadingParts, type WantedRead } from '../../core/read/read-request.ts'
+import type { ReadingParts, WantedRead } from '../../core/read/read-request.ts'
 import type { ReadTracker } from '../../core/read/read-tracker.ts'
 import type { Fence } from '../../core/routing/fence.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
@@ -133,7 +133,7 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   /** In a dry run: notes whether a replica would have served, given the read's fence and its request's earlier reads. */
   #predict(walk: Walk): void {
     const { context } = this.#parts
-    const withReplicas = { ...walk.request, ladder: ladderFor(this.#read, context, true) }
+    const withReplicas = { ...walk.request, ladder: this.#read.mode.ladder(this.#read) }
     const reason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs, context.sampledLag?.())
     walk.primaryReason = this.#ofRequest?.predict(reason) ?? reason
   }
@@ -145,8 +145,8 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   }
 
   async #raiseForCaller(walk: Walk, ofCaller: CallerRead, source: Source): Promise<FenceChange> {
-    const { session, options } = this.#read
-    const { context, latest } = this.#parts
+    const { mode } = this.#read
+    const { context } = this.#parts
     const { fence, ladder, signal } = walk.request
 
     // The read will most likely run on this replica, so it counts towards its load during the wait.
@@ -156,7 +156,8 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
       const raised = await this.#callers.raise(ofCaller, source, fence, signal)
       walk.waitedMs += context.clock.now() - startedAt
 
-      return { fence: raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, ladder)), signal)) }
+      const asLatest = { ...this.#read, needs: mode.needs({ guarantee: 'latest' }) }
+      return { fence: raised ?? (await untilAborted(Promise.resolve(mode.fence(asLatest, ladder)), signal)) }
     } finally {
       source.node.load.noteWorkEnded()
     }

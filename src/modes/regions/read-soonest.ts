@@ -14,10 +14,10 @@
  */
 import { publish } from '../../core/events/events.ts'
 import type { Outcome } from '../../core/events/outcome.ts'
+import type { ReadFacts } from '../../core/read/read-needs.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { settleWithin } from '../../core/time/settle-within.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
-import type { ReadFacts } from '../sessions/session/request-needs.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { type History, includesHistory } from '../sessions/token/history.ts'
 import { knownHistory, type OtherRegion, type Regions } from './regions.ts'

@@ -1,8 +1,8 @@
 /** Logs the state that Tidemark has removed from a connection, and refuses a statement that is known to rely on it. */
 
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import { textMayWrite } from '../../sql/statement/data-access.ts'
 import type { Lease } from '../connections/application/lease.ts'
 import { IN_TRANSACTION, statusOf } from '../driver/server-status.ts'

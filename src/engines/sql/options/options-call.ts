@@ -7,9 +7,9 @@
  * run unrelated statements. So a call applies only to its own session, and drops its weakening options when the function ends.
  */
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import { primary } from '../../../core/routing/primary.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { StatementOptions } from './query-options.ts'
 import { type Defaults, override, type RoutingOptions, withoutWeakening } from './routing-options.ts'

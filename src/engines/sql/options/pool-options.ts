@@ -5,8 +5,8 @@
  * classification and give no token. The replica pool's statements opt in to replicas, or are `eventual` outside a session.
  */
 
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import { isReadPool, READ_POOL, type SeparatePool, type Share } from '../../../core/fairness/pool-shares.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import { runsAnywhere, type SqlClassified } from '../statement/classified.ts'
 import { optionsFor } from './options-call.ts'
 import { NO_OPTIONS, type StatementOptions } from './query-options.ts'

@@ -1,5 +1,5 @@
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Share } from '../../../core/fairness/pool-shares.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { PoolSide } from '../options/query-options.ts'
 import type { SqlStatements } from '../send/statements.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'

@@ -27,10 +27,10 @@
  * A client that has only left state passes its connection to its caller's next client (`left-state.ts`).
  */
 
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import { COMMITTED } from '../../../core/routing/write-policy.ts'
 import { untilAborted } from '../../../core/time/until-aborted.ts'
 import type { KeptValue } from '../../../modes/caches/session-cache.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { asPoolWork, isListener } from '../connections/repeated-set-up.ts'
 import { needsEntry, withEntry } from '../options/logged-options.ts'

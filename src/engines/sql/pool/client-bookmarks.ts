@@ -1,7 +1,8 @@
 /** Keeps the reads of a checked-out client from going backwards, in the modes that promise that. */
-import type { Scope } from '../../../core/execution/execution-context.ts'
+
 import { Bookmark } from '../../../modes/order/bookmark.ts'
 import { orderBookmarkOf } from '../../../modes/order/request-order.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import type { SqlCheckoutOptions } from './checkout-options.ts'

@@ -1,5 +1,5 @@
 /** Applies to a client's statements what its pool and `db.withOptions()` demand. */
-import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import { optionsInTransaction } from '../options/in-transaction.ts'
 import { callFor, type OptionsCall } from '../options/options-call.ts'
 import { withSide } from '../options/pool-options.ts'

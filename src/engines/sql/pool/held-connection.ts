@@ -8,9 +8,9 @@
  */
 
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Transaction } from '../../../core/transaction/transaction.ts'
 import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../../core/transaction/transaction-steps.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import { type DryRunStatement, DryRunTransaction } from '../send/dry-run-refusals.ts'

@@ -11,7 +11,7 @@
  * 3. From the replica, if a hook or a setting has changed the level. The primary then repeats the first statement, whose answer
  *    the application has not seen yet (`MovableTransaction.hasWrongIsolation`).
  */
-import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlStatements } from '../send/statements.ts'
 import { asksForReplica, type SqlClassified } from '../statement/classified.ts'

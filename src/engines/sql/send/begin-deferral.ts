@@ -10,8 +10,8 @@
  */
 
 import { withoutSettingValues } from '../../../core/events/without-setting-values.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
-import type { ReadFacts } from '../../../modes/sessions/session/request-needs.ts'
+import type { ReadFacts } from '../../../core/read/read-needs.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import { routeOf } from '../../../modes/sessions/session/route-of.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { TransactionModes } from '../statement/transaction-modes.ts'

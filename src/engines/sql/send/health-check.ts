@@ -1,4 +1,4 @@
-import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlStatement } from '../statement/classified.ts'
 

@@ -9,9 +9,9 @@
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { EngineNode } from '../../../core/execution/engine.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Clock, Timer } from '../../../core/time/clock.ts'
 import { keepAliveFor } from '../../../core/time/keep-alive.ts'
+import type { Scope } from '../../../modes/scope.ts'
 
 /** With one server, the application's first statements have this much time to themselves. A short program is over by then. */
 const FIRST_USE_MS = 250

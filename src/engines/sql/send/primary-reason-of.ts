@@ -2,7 +2,7 @@
 
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlClassified } from '../statement/classified.ts'
 

@@ -4,7 +4,8 @@
  * A lag check asks about a replica itself. The primary would answer that there is no lag, and reads move there precisely when
  * the replicas lag. So such a statement ignores its session, and stays with the read pool's addresses (`lag-check.ts`).
  */
-import type { Scope } from '../../../core/execution/execution-context.ts'
+
+import type { Scope } from '../../../modes/scope.ts'
 import { replica } from '../../../modes/strategies/replica.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlStatement } from '../statement/classified.ts'

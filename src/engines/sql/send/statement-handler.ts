@@ -1,8 +1,8 @@
 /** Enters a single statement on the primary into the statement log, and into the lists of frequent reads and writes. */
 
 import type { Outcome } from '../../../core/events/outcome.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { WriteHandler } from '../../../core/write/write-options.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import type { SqlClassified } from '../statement/classified.ts'
 import type { FrequentWrites } from './frequent-writes.ts'

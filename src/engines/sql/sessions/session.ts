@@ -1,11 +1,11 @@
 /** Sessions of an SQL engine, with their pools and transactions. */
 
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import { TidemarkError } from '../../../core/support/errors.ts'
 import { CALLBACK, TEXT } from '../../../core/support/kinds.ts'
 import { checkOptions } from '../../../core/support/options.ts'
 import { keepAfterWrites } from '../../../modes/caches/own-values.ts'
 import { findPutValue, mayBeOutdated, preparePut } from '../../../modes/caches/put-values.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../../modes/sessions/session/session.ts'
 import { type OptionsCall, optionsFor } from '../options/options-call.ts'
 import type { OptionsCalls } from '../options/options-calls.ts'

@@ -3,8 +3,8 @@
  */
 
 import { type IncomingRequest, IncomingRequests } from '../../../core/context/incoming-requests.ts'
-import type { Scope } from '../../../core/execution/execution-context.ts'
 import type { Share } from '../../../core/fairness/pool-shares.ts'
+import type { Scope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { listenerCall } from '../connections/repeated-set-up.ts'
 

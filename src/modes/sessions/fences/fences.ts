@@ -17,11 +17,13 @@ import type { Session } from '../session/session.ts'
 import { neededBy } from '../token/history.ts'
 import { withFloor } from './floors.ts'
 
-export class Fences<L extends Lease, N extends EngineNode<L>> {
-  readonly #context: ExecutionContext<L, N>
-  readonly #primary: PrimaryAccess<L, N>
+type Primary = Pick<PrimaryAccess<Lease, EngineNode>, 'acquire'>
 
-  constructor(context: ExecutionContext<L, N>, primary: PrimaryAccess<L, N>) {
+export class Fences {
+  readonly #context: ExecutionContext<Lease, EngineNode>
+  readonly #primary: Primary
+
+  constructor(context: ExecutionContext<Lease, EngineNode>, primary: Primary) {
     this.#context = context
     this.#primary = primary
   }

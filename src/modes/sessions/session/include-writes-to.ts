@@ -1,13 +1,13 @@
 /** Makes a session's reads depend on the writes that others have shared for an object. */
 
 import type { Guarantee } from '../../../core/position/guarantee.ts'
+import type { ReadNeeds } from '../../../core/read/read-needs.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { checkOptions } from '../../../core/support/options.ts'
 import { OBJECT_NAME } from '../store/object-name.ts'
 import { keyOfObject } from '../store/shared-writes.ts'
 import type { CausalHistory } from './causal-history.ts'
 import { ObjectFloor } from './object-floor.ts'
-import type { ReadNeeds } from './request-needs.ts'
 import type { SharedBySessions } from './shared-by-sessions.ts'
 
 interface Reader {

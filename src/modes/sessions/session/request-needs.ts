@@ -20,8 +20,10 @@
  *
  * `http/request/request-facts.ts` takes the facts from HTTP.
  */
+
 import type { Precaution } from '../../../core/events/primary-reason.ts'
-import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../../../core/position/guarantee.ts'
+import { type Guarantee, isTokenless } from '../../../core/position/guarantee.ts'
+import type { ReadFacts, ReadNeeds } from '../../../core/read/read-needs.ts'
 
 /** What an adapter knows of a request. */
 export interface RequestFacts {
@@ -58,30 +60,6 @@ export interface SessionFacts {
   readonly hasWritten: boolean
   /** A response of this client may still be writing: see `History.lateUntil`. */
   readonly hasLateWrites: boolean
-}
-
-/** What the application has said about one read. */
-export interface ReadFacts {
-  readonly guarantee?: TokenlessGuarantee | 'read-your-writes' | 'eventual' | undefined
-  readonly ladder?: unknown
-  readonly on?: 'primary' | 'replica' | undefined
-}
-
-export interface ReadNeeds {
-  /** What the read must see. */
-  readonly guarantee: Guarantee | 'eventual'
-  /** Why that is more than the session's tokens. */
-  readonly reason?: Precaution | undefined
-  /** `only`: the read goes the way of a write. `last-rung`: the primary serves even if the ladder omits it. */
-  readonly primary: 'only' | 'last-rung' | 'by-ladder'
-  /** `latest` is a precaution in place of commit wait, so the ladder must neither degrade nor refuse the read. */
-  readonly replacesCommitWait?: boolean
-  /** Any replica may serve while there is no primary. */
-  readonly fallsBack?: boolean
-  /** Another region may serve, if the session's write has not arrived here. */
-  readonly mayLeaveRegion?: boolean
-  /** The application has asked for no guarantee, so `eventual` is no downgrade. */
-  readonly isOptOut?: boolean
 }
 
 const OPTED_OUT: ReadNeeds = { guarantee: 'eventual', primary: 'by-ladder', isOptOut: true }

@@ -34,7 +34,7 @@ export function mayMissLostWrite(request: Request, client: Client): boolean {
 export async function warnOfLostWrite({ context, tokens, output }: Client, signal: AbortSignal): Promise<void> {
   const { executor } = context.database
   const session = tokens.session!
-  const fence = await untilAborted(executor.positions.fenceOnPrimary(session), signal).catch(error => {
+  const fence = await untilAborted(executor.modes.sessionPositions.fenceOnPrimary(session), signal).catch(error => {
     if (!signal.aborted) throw error
   })
   if (fence?.kind !== 'possibly-lost') return

@@ -1,6 +1,7 @@
 /** Chooses what a client's next read must see. */
-import type { ReadScope } from '../../../core/execution/execution-context.ts'
+
 import { isPresent } from '../../../core/routing/fence.ts'
+import type { ReadScope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { someTimeline } from '../../../modes/sessions/token/history.ts'
 import { GUARANTEE } from '../../sql/own-settings.ts'

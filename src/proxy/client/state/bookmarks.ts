@@ -4,10 +4,10 @@
  * tokens also within a request (`modes/order/request-order.ts`).
  */
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
-import type { ReadScope } from '../../../core/execution/execution-context.ts'
 import { type Source, sourceOf } from '../../../core/node/source.ts'
 import { Bookmark } from '../../../modes/order/bookmark.ts'
 import { requestBookmarkOf, requestSourceOf } from '../../../modes/order/request-order.ts'
+import type { ReadScope } from '../../../modes/scope.ts'
 import type { Context } from '../../backend/context.ts'
 import { STATUS } from '../../wire/index.ts'
 import type { Servers } from './servers.ts'

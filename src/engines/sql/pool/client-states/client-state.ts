@@ -1,7 +1,8 @@
 /** What a checked-out client and its states know of each other. `../checkout.ts` lists the states and their transitions. */
-import type { Scope } from '../../../../core/execution/execution-context.ts'
+
 import type { PrimaryNeed } from '../../../../core/execution/failover-wait.ts'
 import type { ScopeId } from '../../../../core/position/scope-id.ts'
+import type { Scope } from '../../../../modes/scope.ts'
 import type { StatementOptions } from '../../options/query-options.ts'
 import type { SqlStatements } from '../../send/statements.ts'
 import type { CheckoutState } from '../../state/checkout-state.ts'

@@ -1,7 +1,7 @@
 /** Runs a cursor or a stream of a checked-out client. It stays open across round trips, so it always holds a connection. */
 
-import type { Scope } from '../../../../core/execution/execution-context.ts'
 import type { Reroute } from '../../../../core/routing/reroute.ts'
+import type { Scope } from '../../../../modes/scope.ts'
 import type { StatementOptions } from '../../options/query-options.ts'
 import { asRefusedRead } from '../../statement/data-access.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'

@@ -1,6 +1,5 @@
-import type { Session } from '../../modes/sessions/session/session.ts'
-import type { Lease } from './engine.ts'
-import type { NodeLease } from './execution-context.ts'
+import type { Lease } from '../../core/execution/engine.ts'
+import type { Session } from '../sessions/session/session.ts'
 
 /**
  * Thrown inside of the executor: a statement has waited for the primary of its region, and another server has become the
@@ -10,9 +9,8 @@ import type { NodeLease } from './execution-context.ts'
 export class PrimaryReplaced extends Error {}
 
 /** Releases the connection and throws {@link PrimaryReplaced}, if the session must wait for other regions again. */
-export function checkArrived<L extends Lease>(session: Session | undefined, leased: NodeLease<L>): NodeLease<L> {
-  const { lease } = leased
-  if (session === undefined || session.causal.hasArrivedIn(lease.writes)) return leased
+export function checkArrived(session: Session, lease: Lease): void {
+  if (session.causal.hasArrivedIn(lease.writes)) return
   lease.release()
   throw new PrimaryReplaced()
 }

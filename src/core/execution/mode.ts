@@ -1,0 +1,58 @@
+/**
+ * The seam between the core and the optional modes.
+ *
+ * Each statement has one mode, which is resolved where the statement enters. The core calls it at fixed places, so the order
+ * that makes reads and writes safe is the same for all modes. The default (`latest/default-mode.ts`) has only the required
+ * members.
+ *
+ * A mode holds no decision: a session's guarantee and the option `useReplicas` may change between two calls.
+ */
+
+import type { Session } from '../../modes/sessions/session/session.ts'
+import type { Caller } from '../fairness/fair-queue.ts'
+import type { ReadFacts, ReadNeeds } from '../read/read-needs.ts'
+import type { WantedRead } from '../read/read-request.ts'
+import type { ReadTracker } from '../read/read-tracker.ts'
+import type { Fence } from '../routing/fence.ts'
+import type { Ladder } from '../routing/ladder.ts'
+import type { Requester } from '../walk/walk.ts'
+import type { Lease } from './engine.ts'
+
+/** What a request is about to do. An `eventual-read` has opted out of every guarantee. */
+export type Purpose = 'write' | 'read' | 'eventual-read'
+
+export interface Mode {
+  /** Whether a request may start at once. It then skips {@link whenReady}, which would need a function for it. */
+  isReady(purpose: Purpose): boolean
+  /** Runs `work` as soon as the request may start. */
+  whenReady<T>(purpose: Purpose, signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T>
+
+  /** What a read needs that begins now. */
+  needs(read?: ReadFacts): ReadNeeds
+  /** The read's ladder while replicas are on. */
+  ladder(read: WantedRead): Ladder
+  /** The position that a server must have reached to serve the read. Returns a promise only if a server must be asked first. */
+  fence(read: WantedRead, ladder: Ladder): Fence | Promise<Fence>
+
+  /** `undefined`: the read depends on no earlier statement, and no later one depends on it. */
+  trackRead?(read: WantedRead): ReadTracker | undefined
+
+  /** The fence of a read that goes to the primary without a ladder. Computing it may report a lost write. Default: none. */
+  fenceOnPrimary?(signal: AbortSignal | undefined): Fence | Promise<Fence>
+  /** Returns a promise if the known primary may be outdated, while all servers are asked. Never rejects. */
+  findLaterPrimary?(): Promise<void> | undefined
+  /** Releases a connection to the primary and throws, if the request must wait again before it may use that server. */
+  checkPrimary?(lease: Lease): void
+
+  /** Whose turn a request takes in a queue. Default: all requests share one line. */
+  readonly caller?: Caller
+  /** What the reads of one request share. Default: `RouteOptions.requester`. */
+  readonly requester?: Requester
+  /** Whether the statement belongs to an HTTP request that has not ended. Default false. */
+  readonly isInRequest?: boolean
+  /** Whether Tidemark itself has sent the statement, so that no event reports it. Default false. */
+  readonly isQuiet?: boolean
+  /** Whether even a read-only transaction runs on the primary. Default false. */
+  readonly isPrimaryOnly?: boolean
+  readonly session?: Session
+}

@@ -1,0 +1,26 @@
+/** The mode of statements without a session. A read sees every acknowledged commit, unless it needs none (`eventual`). */
+
+import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { Mode } from '../execution/mode.ts'
+import type { RequestGate } from '../execution/request-gate.ts'
+import { needsWithoutSession } from '../read/read-needs.ts'
+import { NO_FENCE } from '../routing/fence.ts'
+import type { Ladder } from '../routing/ladder.ts'
+import type { LatestFences } from './latest-fences.ts'
+
+export interface DefaultModeParts {
+  readonly context: { readonly configuredLadder: Ladder }
+  readonly gate: RequestGate
+  readonly latest: Pick<LatestFences<Lease, EngineNode>, 'of'>
+}
+
+/** `guarantee`: what a read gets that names none. */
+export function defaultMode({ context, gate, latest }: DefaultModeParts, guarantee: 'latest' | 'eventual'): Mode {
+  return {
+    isReady: () => gate.isReady(),
+    whenReady: (_purpose, signal, work) => gate.whenReady(signal, work),
+    needs: read => needsWithoutSession(guarantee, read),
+    ladder: ({ options }) => options.ladder ?? context.configuredLadder,
+    fence: (read, ladder) => (read.needs.guarantee === 'eventual' ? NO_FENCE : latest.of(read, ladder)),
+  }
+}

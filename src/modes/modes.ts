@@ -1,0 +1,73 @@
+/** Resolves a statement's mode from its scope, and builds the parts that the modes of one database share. */
+
+import type { EngineNode, Lease } from '../core/execution/engine.ts'
+import type { ExecutionContext } from '../core/execution/execution-context.ts'
+import type { Mode } from '../core/execution/mode.ts'
+import type { PrimaryAccess } from '../core/execution/primary-access.ts'
+import type { RequestGate } from '../core/execution/request-gate.ts'
+import { Admission } from '../core/fairness/admission.ts'
+import { defaultMode } from '../core/latest/default-mode.ts'
+import type { LatestFences } from '../core/latest/latest-fences.ts'
+import { CommitWaitFences } from './commit-wait/commit-wait-fences.ts'
+import { commitWaitMode, jobMode } from './commit-wait/commit-wait-mode.ts'
+import { RecentFences } from './commit-wait/recent-fences.ts'
+import { trackerOf } from './order/tracked-read.ts'
+import type { Scope } from './scope.ts'
+import { Fences } from './sessions/fences/fences.ts'
+import type { Session as PublicSession } from './sessions/session/public-session.ts'
+import { Session } from './sessions/session/session.ts'
+import { SessionGate } from './sessions/session-gate.ts'
+import { SessionMode, type SessionModeParts, type Trackers } from './sessions/session-mode.ts'
+import { SessionPositions } from './sessions/session-positions.ts'
+
+/** Every session extends our class, although the author of an engine sees only its public members. */
+export type ScopeOrMode = Scope | PublicSession | Mode
+
+interface CoreParts<L extends Lease, N extends EngineNode<L>> {
+  readonly context: ExecutionContext<L, N>
+  readonly gate: RequestGate
+  readonly primary: PrimaryAccess<L, N>
+  readonly latest: LatestFences<L, N>
+}
+
+export class Modes<L extends Lease, N extends EngineNode<L>> {
+  readonly admission: Admission
+  readonly fences: Fences
+  readonly sessionGate: SessionGate
+  readonly sessionPositions: SessionPositions
+  /** `undefined`: commit wait is not configured. */
+  readonly recent: RecentFences | undefined
+  readonly #ofSessions: SessionModeParts
+  readonly #withoutSession: Readonly<Record<Exclude<Scope, Session>, Mode>>
+
+  constructor(core: CoreParts<L, N>) {
+    const { context, gate, primary, latest } = core
+    const fences = new Fences(context, primary)
+    this.admission = new Admission(context)
+    const sessionGate = new SessionGate(context, this.admission, fences)
+    this.fences = fences
+    this.sessionGate = sessionGate
+    this.sessionPositions = new SessionPositions({ gate, sessionGate, fences })
+
+    this.recent = context.inSync && new RecentFences(context.inSync, context, latest.queries)
+    const commitWaitFences = new CommitWaitFences({ context, latest, fences, recent: this.recent })
+    // Even without a session, an option of the statement or of the database may call for a tracker.
+    const trackers: Trackers = { trackRead: read => trackerOf(read, core) }
+    this.#ofSessions = { context, sessionGate, fences, latest, commitWaitFences, trackers }
+
+    const byDefault = { ...defaultMode(core, 'latest'), ...trackers }
+    const eventual = { ...defaultMode(core, 'eventual'), ...trackers }
+    this.#withoutSession = {
+      latest: context.guarantee === 'commit-wait' ? jobMode(byDefault) : byDefault,
+      'commit-wait': commitWaitMode(byDefault, commitWaitFences),
+      eventual,
+      primary: { ...eventual, isPrimaryOnly: true },
+    }
+  }
+
+  /** A mode that is resolved already stays as it is. */
+  of(scope: ScopeOrMode): Mode {
+    if (typeof scope === 'string') return this.#withoutSession[scope]
+    return scope instanceof Session ? new SessionMode(scope, this.#ofSessions) : (scope as Mode)
+  }
+}

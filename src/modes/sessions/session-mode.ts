@@ -1,0 +1,111 @@
+/** The mode of a session's statement. `session/request-needs.ts` decides which guarantee each of its reads gets. */
+
+import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { ExecutionContext } from '../../core/execution/execution-context.ts'
+import type { Mode, Purpose } from '../../core/execution/mode.ts'
+import type { Caller } from '../../core/fairness/fair-queue.ts'
+import type { LatestFences } from '../../core/latest/latest-fences.ts'
+import type { ReadFacts, ReadNeeds } from '../../core/read/read-needs.ts'
+import { type WantedRead, withoutDegrading, withPrimaryLast } from '../../core/read/read-request.ts'
+import type { ReadTracker } from '../../core/read/read-tracker.ts'
+import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
+import type { Ladder } from '../../core/routing/ladder.ts'
+import type { Requester } from '../../core/walk/walk.ts'
+import type { CommitWaitFences } from '../commit-wait/commit-wait-fences.ts'
+import { checkArrived } from '../regions/primary-replaced.ts'
+import type { Fences } from './fences/fences.ts'
+import { latestWithOwn } from './fences/latest-with-own.ts'
+import type { Session } from './session/session.ts'
+import type { SessionGate } from './session-gate.ts'
+
+export type Trackers = Required<Pick<Mode, 'trackRead'>>
+
+export interface SessionModeParts {
+  readonly trackers: Trackers
+  readonly context: ExecutionContext<Lease, EngineNode>
+  readonly sessionGate: SessionGate
+  readonly fences: Fences
+  readonly latest: LatestFences<Lease, EngineNode>
+  readonly commitWaitFences: CommitWaitFences
+}
+
+export class SessionMode implements Mode {
+  readonly session: Session
+  readonly #parts: SessionModeParts
+
+  constructor(session: Session, parts: SessionModeParts) {
+    this.session = session
+    this.#parts = parts
+  }
+
+  get caller(): Caller {
+    return this.session.caller
+  }
+
+  get requester(): Requester {
+    return this.session.bookmark
+  }
+
+  get isInRequest(): boolean {
+    return this.session.needs.request?.isOver === false
+  }
+
+  get isQuiet(): boolean {
+    return this.session.quiet
+  }
+
+  isReady(purpose: Purpose): boolean {
+    return this.#parts.sessionGate.isReady(this.session, purpose)
+  }
+
+  whenReady<T>(purpose: Purpose, signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
+    return this.#parts.sessionGate.whenReady(this.session, purpose, signal, work)
+  }
+
+  needs(read?: ReadFacts): ReadNeeds {
+    return this.session.needsOf(read)
+  }
+
+  /** The ladder ends with the primary if the read must not be refused. */
+  ladder({ options, needs }: WantedRead): Ladder {
+    const chosen = options.ladder ?? this.session.ladder ?? this.#parts.context.configuredLadder
+    if (needs.replacesCommitWait && options.ladder === undefined) return withoutDegrading(chosen)
+    return needs.primary === 'by-ladder' ? chosen : withPrimaryLast(chosen)
+  }
+
+  /** Throws as {@link Fences.of} does. */
+  fence(read: WantedRead, ladder: Ladder): Fence | Promise<Fence> {
+    const { guarantee } = read.needs
+    if (guarantee === 'eventual') return NO_FENCE
+    if (guarantee === 'latest') return this.#latestFence(read, ladder)
+    if (guarantee === 'commit-wait') return this.#parts.commitWaitFences.ofSession(this.session, read, ladder)
+    return this.#parts.fences.forLadder(this.session, read.options.scopes, read.options.signal)
+  }
+
+  trackRead(read: WantedRead): ReadTracker | undefined {
+    return this.#parts.trackers.trackRead(read)
+  }
+
+  fenceOnPrimary(signal: AbortSignal | undefined): Fence | Promise<Fence> {
+    return this.#parts.fences.onPrimary(this.session, signal)
+  }
+
+  findLaterPrimary(): Promise<void> | undefined {
+    return this.#parts.context.lostWriteDetector.findLaterPrimary(this.session)
+  }
+
+  checkPrimary(lease: Lease): void {
+    checkArrived(this.session, lease)
+  }
+
+  /**
+   * The primary's answer includes the session's writes, also those of unknown position. It may not include the session's reads,
+   * because a replica can show a commit that the primary has not acknowledged yet.
+   */
+  #latestFence(read: WantedRead, ladder: Ladder): Fence | Promise<Fence> {
+    const isKept = this.session.guarantee === 'monotonic-reads'
+    const own = this.#parts.fences.of(this.session, read.options.scopes, read.options.signal, !isKept)
+    const join = (fence: Fence) => latestWithOwn(read, ladder, { fence, isKept }, this.#parts)
+    return own instanceof Promise ? own.then(join) : join(own)
+  }
+}
