@@ -32,13 +32,13 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'pause-counts-as-reading',
-      'this.#countTime(pauseLimitMs(bookmark))',
+      'this.#countTime(pauseLimitMs(bookmark.pace))',
       'this.#countTime()',
       busyPage('a page of five reads does not wait because of pauses of 600 ms'),
     ],
     [
       'request-forgets-lag',
-      'Math.max(bookmark.lagMs, replica.replay.lagMs)',
+      'Math.max(bookmark.pace.lagMs, replica.replay.lagMs)',
       '0',
       busyPage('an estimate of the lag that drops does not make the wait too short'),
     ],

@@ -15,7 +15,7 @@ import type { WantedRead } from '../read/read-request.ts'
 import type { ReadTracker } from '../read/read-tracker.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'
-import type { Requester } from '../walk/walk.ts'
+import type { Requester } from '../walk/requester.ts'
 import type { Lease } from './engine.ts'
 
 /** What a request is about to do. An `eventual-read` has opted out of every guarantee. */

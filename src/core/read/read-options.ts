@@ -11,7 +11,7 @@ import type { Source } from '../node/source.ts'
 import type { ScopeId } from '../position/scope-id.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { ReadCost } from '../routing/read-cost.ts'
-import type { Requester } from '../walk/walk.ts'
+import type { Requester } from '../walk/requester.ts'
 
 export interface RouteOptions {
   /**

@@ -297,7 +297,8 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
 
     const { callers, context } = this.#host
     const startedAt = context.clock.now()
-    const allowance = this.route?.outcome.guarantee === 'latest' ? context.router.waits.allowanceOf(session?.bookmark) : undefined
+    const allowance =
+      this.route?.outcome.guarantee === 'latest' ? context.router.waits.allowanceOf(session?.family.requester) : undefined
     // A transaction that can move does not wait once it holds locks: the replay may be waiting for them.
     const movableWaitMs = this.#holdsLocks ? 0 : (allowance?.leftMs(startedAt) ?? LATEST_WAIT_MS)
     const budgetMs = canMove ? movableWaitMs : PINNED_WAIT_MS

@@ -26,8 +26,9 @@ import { fallsBackToPrimary, usablePrimary } from '../routing/primary.ts'
 import type { Clock } from '../time/clock.ts'
 import { MovedSlots } from './free-slot.ts'
 import { NotServedError } from './not-served-error.ts'
+import type { Requester } from './requester.ts'
 import type { Stop } from './stop.ts'
-import type { ReadRequest, Requester, Walk } from './walk.ts'
+import type { ReadRequest, Walk } from './walk.ts'
 
 /** After this time, a replica within the default lag limit has all that the request saw when it left. */
 const DECISION_MS = LAG_DEFAULTS.maxLagMs

@@ -13,9 +13,10 @@ import { WAIT_SHARE } from '../routing/read-cost.ts'
 import { WaitAllowance, whileWaiting } from '../routing/wait-allowance.ts'
 import { MAX_TIMER_MS } from '../support/kinds.ts'
 import type { Clock } from '../time/clock.ts'
+import type { Requester } from './requester.ts'
 import { type PrimarySlots, queuesInPool } from './slots.ts'
 import type { Stop } from './stop.ts'
-import { MAX_REROUTES, type ReadRequest, type Requester, type Walk } from './walk.ts'
+import { MAX_REROUTES, type ReadRequest, type Walk } from './walk.ts'
 
 /** Without a reason, `abort()` builds an error with a stack, which nobody would see. */
 const WAIT_ENDED = 'the wait has ended'

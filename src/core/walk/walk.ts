@@ -10,20 +10,10 @@ import type { Guarantee } from '../position/guarantee.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { CacheEntry, Ladder, Rung } from '../routing/ladder.ts'
 import type { ReadCost } from '../routing/read-cost.ts'
-import type { WaitAllowance } from '../routing/wait-allowance.ts'
+import type { Requester } from './requester.ts'
 
 /** How often one read may move on to another node after a failure, or be woken in vain. This bounds the work of one read. */
 export const MAX_REROUTES = 8
-
-/** What all reads of one request share: a session with its forks, or a client of the proxy. */
-export interface Requester {
-  /** The unhealthy replicas that the request has left. */
-  departure: { readonly replicas: Set<Node>; readonly reason: PrimaryReason; readonly until: number } | undefined
-  /** The request has found no free slot, and stays on stuck replicas until this time. */
-  staysUntil: number
-  /** Set by the request's first read with the guarantee `latest`. */
-  waitAllowance: WaitAllowance | undefined
-}
 
 export interface RequestOrder {
   allows(node: Node, raise: Raise | undefined): boolean

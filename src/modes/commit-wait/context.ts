@@ -1,10 +1,10 @@
 /** The parts of the core that commit wait depends on. */
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Monitor } from '../../core/cluster/monitor.ts'
+import type { Ceiling } from '../../core/latest/ceiling.ts'
 import type { FencePosition } from '../../core/routing/fence.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import type { Router } from '../../core/walk/router.ts'
-import type { Ceiling } from '../order/bookmark.ts'
 
 export interface CommitWaitContext {
   readonly cluster: Cluster

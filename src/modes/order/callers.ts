@@ -20,13 +20,14 @@
  */
 
 import { replicaTarget } from '../../core/cluster/target.ts'
+import type { Ceiling } from '../../core/latest/ceiling.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
 import { entriesOf, type Fence, type FencePosition, splitPosition } from '../../core/routing/fence.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { CommitWaitContext, PrimaryPositions } from '../commit-wait/context.ts'
-import { type Bookmark, type Ceiling, neededOn, type Seen } from './bookmark.ts'
+import { type Bookmark, neededOn, type Seen } from './bookmark.ts'
 import { ReadPoolBookmarks } from './read-pool-bookmarks.ts'
 import { Spread } from './spread.ts'
 
@@ -74,8 +75,8 @@ export class Callers {
     if (commit === undefined || commit.isZero || bookmark.seen !== before) this.saw(bookmark, source)
     else bookmark.saw(source, { position: { ...splitPosition(commit), incarnation: source.incarnation } })
 
-    bookmark.lastRun = bookmark.run || bookmark.lastRun
-    bookmark.run = 0
+    bookmark.pace.lastRun = bookmark.pace.run || bookmark.pace.lastRun
+    bookmark.pace.run = 0
   }
 
   /** Tracks a statement whose rows reach the caller before `response` settles. Until then, each of its rows counts as seen. */
@@ -98,13 +99,13 @@ export class Callers {
     if (bookmark.streams !== undefined) {
       for (const source of bookmark.streams) {
         // Waiting for a replica is useless while rows keep arriving.
-        bookmark.run = 0
-        bookmark.lastRun = 0
+        bookmark.pace.run = 0
+        bookmark.pace.lastRun = 0
         this.saw(bookmark, source)
       }
     }
 
-    bookmark.run++
+    bookmark.pace.run++
     return { bookmark, seen: isBound ? bookmark.seen : undefined, fenced: undefined, leaves: undefined }
   }
 
@@ -144,7 +145,7 @@ export class Callers {
     const isRecent = fence.kind === 'at' && fence.isLatest === true
 
     // 1. Wait for the replica. Behind a balanced address, that helps only a caller whose own socket keeps it on one server.
-    const isWorthwhile = leaves !== undefined || Math.max(bookmark.run, bookmark.lastRun) >= LONG_RUN
+    const isWorthwhile = leaves !== undefined || Math.max(bookmark.pace.run, bookmark.pace.lastRun) >= LONG_RUN
     const canHelp = !source.node.balanced || (source.incarnation !== undefined && coversAllSeen)
     if (isRecent && isWorthwhile && canHelp) await this.wait(bookmark, source.node, needed, signal)
 
@@ -175,7 +176,7 @@ export class Callers {
     limitMs = this.#context.commitWaitMs ?? 0,
   ): Promise<void> {
     const { clock, cluster, router } = this.#context
-    if (clock.now() < bookmark.waitsFrom) return
+    if (clock.now() < bookmark.pace.waitsFrom) return
 
     // 1. Learn the ceiling's position.
     if (this.positionOf(ceiling) === undefined) await this.query(ceiling, signal)
@@ -185,11 +186,11 @@ export class Callers {
     // 2. Wait for the replica.
     const { lineage, offset, others } = position
     const expectedMs = node.balanced ? 0 : cluster.expectedWaitMs(node, lineage, offset, clock.now(), others)
-    const budgetMs = Math.min(limitMs, 2 * Math.max(expectedMs, bookmark.lagMs) + SLACK_MS)
+    const budgetMs = Math.min(limitMs, 2 * Math.max(expectedMs, bookmark.pace.lagMs) + SLACK_MS)
     if (expectedMs <= budgetMs) await router.waitingRoom.waitForAll(entriesOf(position), budgetMs, signal, replicaTarget(node.id))
 
     // 3. Back off if it is still behind.
-    if (!hasApplied(node, position)) bookmark.waitsFrom = clock.now() + BACKOFF_FACTOR * budgetMs
+    if (!hasApplied(node, position)) bookmark.pace.waitsFrom = clock.now() + BACKOFF_FACTOR * budgetMs
   }
 
   /** Asks the primary for the ceiling's position. Another query may supply it meanwhile. */

@@ -183,7 +183,7 @@ describe('under steady writes, with the first read on the primary,', () => {
     const { db, page, read, readPage } = await busyWorld(300)
     await read(page)
     const node = db.core.cluster.node('a')
-    db.core.executor.callers.stream(page.bookmark.ofRequest, { node, incarnation: node.incarnation }, new Promise(() => {}))
+    db.core.executor.callers.stream(page.family.requestBookmark, { node, incarnation: node.incarnation }, new Promise(() => {}))
 
     for (const outcome of await readPage(100, 30)) expect(outcome).toMatchObject({ node: 'a', waitedMs: 0 })
   })

@@ -27,6 +27,7 @@
 import type { PrimaryReason } from '../../core/events/primary-reason.ts'
 import { checkPrimary } from '../../core/execution/node-errors.ts'
 import { isReadPool, type Share } from '../../core/fairness/pool-shares.ts'
+import type { Ceiling } from '../../core/latest/ceiling.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
@@ -38,8 +39,9 @@ import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../../core/r
 import type { FenceChange, Raise, Walk } from '../../core/walk/walk.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
 import type { Session } from '../sessions/session/session.ts'
-import { Bookmark, type Ceiling, neededOn, type Seen } from './bookmark.ts'
+import { type Bookmark, neededOn, type Seen } from './bookmark.ts'
 import type { CallerRead, Callers } from './callers.ts'
+import type { Pace } from './pace.ts'
 import { LastingBookmark } from './read-pool-bookmarks.ts'
 
 interface Parts {
@@ -129,11 +131,10 @@ export function requestBookmarkOf(
   reason?: PrimaryReason,
 ): Bookmark | undefined {
   if (session?.guarantee !== 'read-your-writes') return undefined
-  if (session.needs.request?.isOver !== false || session.bookmark.isLongLived?.()) return undefined
+  if (session.needs.request?.isOver !== false || session.family.isLongLived?.()) return undefined
   if (scopes !== undefined || (reason !== undefined && !CHOSEN_BY_TIDEMARK.has(reason))) return undefined
 
-  session.bookmark.ofRequest ??= new Bookmark()
-  return session.bookmark.ofRequest
+  return session.family.requestBookmark
 }
 
 /** A server as a request's bookmark knows it. */
@@ -171,7 +172,7 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
  * How much of the next pause counts as reading. From the sixth read on, a pause may double the time counted so far. The pauses
  * of a loop therefore soon count in full, while a single pause adds little to a page whose reads were quick.
  */
-function pauseLimitMs({ run, readingMs }: Bookmark): number {
+function pauseLimitMs({ run, readingMs }: Pace): number {
   return run > SHORT_PAGE_READS + 1 ? Math.max(MAX_PAUSE_MS, readingMs) : MAX_PAUSE_MS
 }
 
@@ -194,7 +195,7 @@ export class RequestRead {
     this.#context = context
     this.#callers = callers
     this.#read = callers.beginRead(bookmark, isBound)
-    this.#countTime(pauseLimitMs(bookmark))
+    this.#countTime(pauseLimitMs(bookmark.pace))
   }
 
   /** Whether a server that satisfies the read's present fence may serve it. A `Node` stands for its last known incarnation. */
@@ -225,7 +226,7 @@ export class RequestRead {
     const startedAt = clock.now()
     const { bookmark } = this.#read
     if (!(bookmark instanceof LastingBookmark)) await this.#queryIfDue(source.node, ceiling, signal)
-    else if (startedAt >= bookmark.waitsFrom) await this.#waitToReturn(bookmark, source.node, ceiling, signal)
+    else if (startedAt >= bookmark.pace.waitsFrom) await this.#waitToReturn(bookmark, source.node, ceiling, signal)
     else if (ladder.some(limitsPrimary)) await this.#queryForTakeover(ceiling, signal)
     walk.waitedMs += clock.now() - startedAt
 
@@ -263,26 +264,27 @@ export class RequestRead {
 
   /** Adds the time since a read of the request last began or ended, so that concurrent reads count once. */
   #countTime(limitMs = Number.POSITIVE_INFINITY): void {
-    const { bookmark } = this.#read
+    const { pace } = this.#read.bookmark
     const now = this.#context.clock.now()
-    bookmark.readingMs += Math.min(limitMs, now - (bookmark.countedUntil ?? now))
-    bookmark.countedUntil = now
+    pace.readingMs += Math.min(limitMs, now - (pace.countedUntil ?? now))
+    pace.countedUntil = now
   }
 
   /** Learns the ceiling's position and waits for it on `replica`, as far as either is worthwhile now. */
   async #queryIfDue(replica: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
     const { clock, cluster } = this.#context
     const { bookmark } = this.#read
-    bookmark.lagMs = Math.max(bookmark.lagMs, replica.replay.lagMs)
+    bookmark.pace.lagMs = Math.max(bookmark.pace.lagMs, replica.replay.lagMs)
 
     const limitMs = this.#waitLimitMs(replica)
     const mayHaveArrived = replica.balanced || !cluster.isBehind(replica)
-    const isDue = limitMs > 0 ? clock.now() >= bookmark.waitsFrom : mayHaveArrived && clock.now() >= bookmark.queriesFrom
+    const isDue =
+      limitMs > 0 ? clock.now() >= bookmark.pace.waitsFrom : mayHaveArrived && clock.now() >= bookmark.pace.queriesFrom
     if (!isDue) return
 
     await this.#callers.wait(bookmark, replica, ceiling, signal, limitMs)
-    bookmark.queriesFrom = clock.now() + QUERY_EVERY_MS
-    if (limitMs > 0) bookmark.waitsFrom = bookmark.queriesFrom
+    bookmark.pace.queriesFrom = clock.now() + QUERY_EVERY_MS
+    if (limitMs > 0) bookmark.pace.waitsFrom = bookmark.pace.queriesFrom
 
     // If the primary has just gone silent, the read must not be sent there.
     if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
@@ -301,14 +303,14 @@ export class RequestRead {
     const { clock } = this.#context
     const startedAt = clock.now()
 
-    bookmark.lagMs = replica.replay.lagMs
+    bookmark.pace.lagMs = replica.replay.lagMs
     const limitMs = startedAt < bookmark.longWaitsFrom ? MAX_WAIT_MS : this.#longWaitMs(replica)
     await this.#callers.wait(bookmark, replica, ceiling, signal, limitMs)
 
     const now = clock.now()
     const waitedMs = now - startedAt
     if (waitedMs > MAX_WAIT_MS) bookmark.longWaitsFrom = now + LONG_WAIT_PAUSE_FACTOR * waitedMs
-    bookmark.waitsFrom = Math.min(bookmark.waitsFrom, now + Math.max(QUERY_EVERY_MS, 2 * waitedMs))
+    bookmark.pace.waitsFrom = Math.min(bookmark.pace.waitsFrom, now + Math.max(QUERY_EVERY_MS, 2 * waitedMs))
 
     if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
   }
@@ -333,7 +335,8 @@ export class RequestRead {
 
   /** How long the read may wait for `replica`. 0: a wait would be useless, or too long for this request. */
   #waitLimitMs(replica: Node): number {
-    const { run, readingMs, lagMs, streams = [] } = this.#read.bookmark
+    const { pace, streams = [] } = this.#read.bookmark
+    const { run, readingMs, lagMs } = pace
     // Each further row from another server raises the ceiling again.
     const streamsElsewhere = [...streams].some(({ node }) => node !== replica)
     if (replica.balanced || streamsElsewhere) return 0

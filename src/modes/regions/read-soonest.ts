@@ -139,7 +139,7 @@ class ReadInRegions<R> {
     const mayHelp = hasPrecautions && this.#regions.lacks(this.#known)
     const answer = await this.#inTime(mayHelp ? complete.catch(() => this.#askOthers('known')) : complete)
 
-    if (!this.#signal.aborted) this.#read.session.bookmark.failedWaits.staysHere = answer === undefined
+    if (!this.#signal.aborted) this.#read.session.family.failedWaits.staysHere = answer === undefined
     return answer
   }
 
@@ -164,7 +164,7 @@ class ReadInRegions<R> {
     const token = session.clientTokens.encode(part === 'known' ? this.#known : this.#required)
     const own = other.session(token, { user, guarantee, ladder, quiet })
     own.served.isUncounted = true
-    own.bookmark.shareFailedWaits(session.bookmark)
+    own.family.shareFailedWaits(session.family)
 
     const result = await there(own, this.#signal)
     const outcome = own.lastOutcome

@@ -175,7 +175,7 @@ export class Regions {
     const missing = this.#missing(session)
     if (missing === undefined) return []
 
-    const failed = session.bookmark.failedWaits
+    const failed = session.family.failedWaits
     const mayHaveAll = !missing.isUnsure && !(failed.staysHere && failed.covers(this.#arrivals, missing.remote))
     if (!mayHaveAll && !this.lacks(knownHistory(session))) return []
 
@@ -241,7 +241,7 @@ export class Regions {
     const responses = await this.#queryRegions(remote, isUnsure)
     const { needed, lost, isAll } = responses
     const { here, wait } = await this.#waitFor(session, responses)
-    if (isUnsure && here === undefined) session.bookmark.failedWaits.staysHere = true
+    if (isUnsure && here === undefined) session.family.failedWaits.staysHere = true
 
     return () => {
       if (isRead) session.served.waitedForRegion({ wait, waitedMs: clock.now() - startedAt })
@@ -256,7 +256,7 @@ export class Regions {
   /** Waits for the writes up to `needed`. If they arrive, the position `here` includes them. */
   async #waitFor(session: Session, { needed, isAll }: RemoteResponses): Promise<{ here?: Position; wait: RegionWait['wait'] }> {
     const { cluster, clock, log } = this.#options
-    const failed = session.bookmark.failedWaits
+    const failed = session.family.failedWaits
     const isVain = this.#arrivals.standsStill(needed)
     const canArrive = () => isAll && this.#areReachable(needed)
     const limitMs = () => {

@@ -10,7 +10,7 @@ import { type WantedRead, withoutDegrading, withPrimaryLast } from '../../core/r
 import type { ReadTracker } from '../../core/read/read-tracker.ts'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
-import type { Requester } from '../../core/walk/walk.ts'
+import type { Requester } from '../../core/walk/requester.ts'
 import type { CommitWaitFences } from '../commit-wait/commit-wait-fences.ts'
 import { checkArrived } from '../regions/primary-replaced.ts'
 import type { Fences } from './fences/fences.ts'
@@ -43,7 +43,7 @@ export class SessionMode implements Mode {
   }
 
   get requester(): Requester {
-    return this.session.bookmark
+    return this.session.family.requester
   }
 
   get isInRequest(): boolean {

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net'
 import type { PrimaryStatements } from '../../core/events/primary-statements.ts'
 import { statementLog } from '../../core/events/statement-log.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
+import { Requester } from '../../core/walk/requester.ts'
 import type { Context } from '../backend/context.ts'
 import type { Receiver, ServerConnection } from '../backend/server-connection.ts'
 import type { WireStep } from '../backend/step.ts'
@@ -57,6 +58,7 @@ export class ClientSession implements Client, Receiver {
   readonly statements = new PreparedStatements(() => this.servers.all)
   readonly transaction = new Transaction()
   readonly bookmarks: Bookmarks = new Bookmarks(this)
+  readonly requester = new Requester()
   readonly tokens: Tokens
   readonly gate = new CommitGate()
   readonly heartbeat: Heartbeat = new Heartbeat(this, () => this.#phase === 'busy' || this.held !== undefined)

@@ -73,9 +73,9 @@ export class OptionsCall {
     this.#running = undefined
   }
 
-  /** Whether this is the call's session or a fork of it. Only those share a bookmark. */
+  /** Whether this is the call's session or a fork of it. */
   appliesTo(session: Session): boolean {
-    return session.bookmark === this.#session.bookmark
+    return session.family === this.#session.family
   }
 
   /** Completes a statement's own options, which take precedence. */

@@ -34,6 +34,7 @@ import type { Session as PublicSession } from './public-session.ts'
 import { PutOrigins } from './put-origins.ts'
 import { readNeeds, type SessionFacts } from './request-needs.ts'
 import { ServedReads } from './served-reads.ts'
+import { SessionFamily } from './session-family.ts'
 import { SessionNeeds } from './session-needs.ts'
 import { SESSION_OPTIONS, type SessionOptions } from './session-options.ts'
 import { SessionStore } from './session-store.ts'
@@ -67,6 +68,7 @@ export class Session implements PublicSession {
   isSuspended: (() => boolean) | undefined
   /** Where the session and its forks have read. No token carries it. */
   readonly bookmark: Bookmark
+  readonly family: SessionFamily
   /** On this process's clock. */
   readonly openedAt: number
   readonly #context: SessionContext
@@ -95,6 +97,7 @@ export class Session implements PublicSession {
     this.#identity = origin === undefined ? new Identity(userOf(options.user), options.address) : origin.#identity.fork()
     this.causal = origin?.causal.fork() ?? new CausalHistory(context)
     this.bookmark = origin?.bookmark ?? new Bookmark()
+    this.family = origin?.family ?? new SessionFamily()
     this.clientTokens = origin?.clientTokens.forkFor(this) ?? new ClientTokens(context, this, options.issuers)
 
     const originStore = origin === undefined ? undefined : origin.#store
@@ -254,7 +257,7 @@ export class Session implements PublicSession {
   /** This session's request runs inside that of `outer`. It sees the writes of `outer`, and gives its own back. */
   nestIn(outer: Session): void {
     this.#outer = outer
-    this.bookmark.ofRequest = outer.bookmark.ofRequest ??= new Bookmark()
+    this.family.shareRequestBookmark(outer.family)
     this.#includeOuter(outer)
     if (outer.guarantee === 'latest' && this.needs.chosen === undefined) this.choose('latest', outer.needs.chosen)
   }

@@ -94,7 +94,7 @@ export class ReplicaRead {
     const reading = client.context.database.executor.startRead(this.#scope, {
       signal,
       isUncounted,
-      requester: client.bookmarks.own,
+      requester: client.requester,
       statement: isUncounted ? undefined : () => statementKey(this.request),
       cost: costOf(this.request),
       onMoved: releaseSlot => (this.#releaseSlot = releaseSlot),

@@ -1,4 +1,5 @@
 import type { PrimaryStatements } from '../../../core/events/primary-statements.ts'
+import type { Requester } from '../../../core/walk/requester.ts'
 import type { Context } from '../../backend/context.ts'
 import type { Refusal } from '../../wire/index.ts'
 import type { Bookmarks } from './bookmarks.ts'
@@ -29,6 +30,7 @@ export interface Client {
   readonly transaction: Transaction
   readonly heartbeat: { readonly isAlive: boolean; noteActivity(): void }
   readonly bookmarks: Bookmarks
+  readonly requester: Requester
   readonly tokens: Tokens
   readonly gate: CommitGate
   readonly output: Output

@@ -57,7 +57,7 @@ export class Tokens {
     const shared = { ...this.#context.database.sessions, ...OPTIONS }
     this.session = tokens.length === 0 ? undefined : new Session(shared, real.slice(0, MAX_TOKENS), { request })
     this.#shown = undefined
-    if (this.session !== undefined) this.session.bookmark.isLongLived = this.#outlastsRequest()
+    if (this.session !== undefined) this.session.family.isLongLived = this.#outlastsRequest()
 
     const expiredBefore = tokens.map(token => Number(EXPIRED.exec(token)?.[1] ?? 0)).reduce((a, b) => Math.max(a, b), 0)
     if (expiredBefore > 0) this.session!.clientTokens.allowForExpired(expiredBefore)
