@@ -11,7 +11,7 @@
 import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Caller } from '../fairness/fair-queue.ts'
 import type { ReadFacts, ReadNeeds } from '../read/read-needs.ts'
-import type { WantedRead } from '../read/read-request.ts'
+import type { RouteOptions } from '../read/read-options.ts'
 import type { ReadTracker } from '../read/read-tracker.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'
@@ -30,12 +30,12 @@ export interface Mode {
   /** What a read needs that begins now. */
   needs(read?: ReadFacts): ReadNeeds
   /** The read's ladder while replicas are on. */
-  ladder(read: WantedRead): Ladder
+  ladder(read: ModeRead): Ladder
   /** The position that a server must have reached to serve the read. Returns a promise only if a server must be asked first. */
-  fence(read: WantedRead, ladder: Ladder): Fence | Promise<Fence>
+  fence(read: ModeRead, ladder: Ladder): Fence | Promise<Fence>
 
   /** `undefined`: the read depends on no earlier statement, and no later one depends on it. */
-  trackRead?(read: WantedRead): ReadTracker | undefined
+  trackRead?(read: ModeRead): ReadTracker | undefined
 
   /** The fence of a read that goes to the primary without a ladder. Computing it may report a lost write. Default: none. */
   fenceOnPrimary?(signal: AbortSignal | undefined): Fence | Promise<Fence>
@@ -55,4 +55,14 @@ export interface Mode {
   /** Whether even a read-only transaction runs on the primary. Default false. */
   readonly isPrimaryOnly?: boolean
   readonly session?: Session
+}
+
+/** A read as its mode sees it. */
+export interface ModeRead {
+  readonly mode: Mode
+  readonly session: Session | undefined
+  readonly needs: ReadNeeds
+  readonly options: RouteOptions
+  /** The read only chooses the connection of a transaction, which judges its own reads. */
+  readonly isTransaction?: boolean
 }
