@@ -7,8 +7,8 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
-    file: 'src/modes/order/tracked-read.ts',
-    find: 'this.#callers.allows(ofCaller, source)',
+    file: 'src/modes/order/caller-read.ts',
+    find: 'this.#callers.allows(this.#read, source)',
     replace: 'true',
   }),
   mutant('trusts-an-earlier-position', 'a position from before an answer counts as including that answer', {

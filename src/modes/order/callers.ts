@@ -13,8 +13,7 @@
  * position is their *ceiling*. Commit wait sends such queries anyway, so a caller needs its own only if it changes servers
  * before the next one.
  *
- * **Leaving the primary takes a wait.** Under steady writes, each read there raises the ceiling, and no replica ever has
- * it at once. So a caller with many consecutive reads waits once for a replica. A caller that often needs the primary does not.
+ * **A read that the rule refuses** gets a higher fence. `caller-read.ts` and `request-order.ts` differ only in how they find it.
  *
  * **Known limit.** A failover may lose what the caller has seen. For a replica that is ahead of the primary, see `latest/held-commits.ts`.
  */
@@ -23,43 +22,52 @@ import { replicaTarget } from '../../core/cluster/target.ts'
 import type { Ceiling } from '../../core/latest/ceiling.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
-import { Position } from '../../core/position/position.ts'
-import { entriesOf, type Fence, type FencePosition, splitPosition } from '../../core/routing/fence.ts'
+import type { Position } from '../../core/position/position.ts'
+import { entriesOf, type FencePosition, splitPosition } from '../../core/routing/fence.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
+import type { FenceChange, Raise, Walk } from '../../core/walk/walk.ts'
 import type { CommitWaitContext, PrimaryPositions } from '../commit-wait/context.ts'
 import { type Bookmark, neededOn, type Seen } from './bookmark.ts'
 import { ReadPoolBookmarks } from './read-pool-bookmarks.ts'
 import { Spread } from './spread.ts'
 
-/** After this many consecutive reads, a wait for a replica is worthwhile. */
-const LONG_RUN = 3
 /** A caller waits twice the expected time, plus this much for the polls. */
 const SLACK_MS = 50
 /** After a failed wait, the caller does not wait again for this multiple of the wait's budget. */
 const BACKOFF_FACTOR = 10
 
-/** One read of a caller. */
-export interface CallerRead {
+/** What the rule needs to know about one read. */
+export interface BoundRead {
   readonly bookmark: Bookmark
   /** What the caller had seen when the read began. `undefined`: the read's fence is enough. */
   seen: Seen | undefined
   /** A ceiling that the read's fence includes. */
   fenced: Ceiling | undefined
-  /** The replica that the caller leaves only to spread the load. */
-  leaves: Node | undefined
+}
+
+/** One read under one bookmark. */
+export interface OrderedRead {
+  /** Whether `source` may serve the read, given how its fence has been raised so far. */
+  allows(source: Source, raise: Raise | undefined): boolean
+  /** The fence with which the read starts over after {@link allows} has refused `source`. Rejects only at its signal. */
+  raise(walk: Walk, source: Source): Promise<FenceChange>
+  /** Notes the read's answer. */
+  saw(source: Source): void
+  /** See {@link Callers.stream}. */
+  stream<R>(source: Source, answer: Promise<R>): Promise<R>
 }
 
 export class Callers {
   readonly ofReadPool: ReadPoolBookmarks
+  readonly spread: Spread
   readonly #context: CommitWaitContext
   readonly #queries: PrimaryPositions
-  readonly #spread: Spread
 
   constructor(context: CommitWaitContext, queries: PrimaryPositions) {
     this.#context = context
     this.#queries = queries
     this.ofReadPool = new ReadPoolBookmarks(context)
-    this.#spread = new Spread(context.cluster)
+    this.spread = new Spread(context.cluster)
   }
 
   /** Call it when a server's response has arrived, before the caller can act on it. */
@@ -95,7 +103,7 @@ export class Callers {
   }
 
   /** Begins a read. Without `isBound`, the rule does not apply: the caller only prefers its last replica. */
-  beginRead(bookmark: Bookmark, isBound: boolean): CallerRead {
+  beginRead(bookmark: Bookmark, isBound: boolean): BoundRead {
     if (bookmark.streams !== undefined) {
       for (const source of bookmark.streams) {
         // Waiting for a replica is useless while rows keep arriving.
@@ -106,65 +114,16 @@ export class Callers {
     }
 
     bookmark.pace.run++
-    return { bookmark, seen: isBound ? bookmark.seen : undefined, fenced: undefined, leaves: undefined }
-  }
-
-  /** Call it when the read has its fence, before the ladder chooses. */
-  prepare(read: CallerRead, fence: Fence): void {
-    const { bookmark } = read
-    const { clock, latestByTable } = this.#context
-
-    // This fence has the newest state of the read's tables, so the caller cannot have seen a newer one.
-    if (latestByTable && fence.isLatest && fence.incarnations === undefined) read.seen = undefined
-
-    const target = this.#spread.chooseMove(bookmark, fence, clock.now())
-    if (target === undefined) return
-    read.leaves = bookmark.replica
-    bookmark.replica = target
+    return { bookmark, seen: isBound ? bookmark.seen : undefined, fenced: undefined }
   }
 
   /** Whether a server that satisfies the read's fence has everything that the caller has seen. */
-  allows({ seen, fenced }: CallerRead, source: Source): boolean {
+  allows({ seen, fenced }: BoundRead, source: Source): boolean {
     const needed = neededOn(source, seen)
     if (needed === undefined || needed === fenced || source.node === this.#context.cluster.primary) return true
 
     const position = this.positionOf(needed)
     return position !== undefined && hasApplied(source.node, position)
-  }
-
-  /**
-   * Returns the fence with which a read starts over after {@link allows} has refused `source`. First waits for that replica,
-   * if that is worthwhile. `undefined`: the read needs the fence of `latest`. Rejects only when `signal` aborts.
-   */
-  async raise(read: CallerRead, source: Source, fence: Fence, signal: AbortSignal | undefined): Promise<Fence | undefined> {
-    const { bookmark, seen, leaves } = read
-    const { cluster, latestByTable } = this.#context
-    // `allows` refuses a server only if there is a ceiling that it lacks.
-    const needed = neededOn(source, seen)!
-    const coversAllSeen = needed === seen?.all
-    const isRecent = fence.kind === 'at' && fence.isLatest === true
-
-    // 1. Wait for the replica. Behind a balanced address, that helps only a caller whose own socket keeps it on one server.
-    const isWorthwhile = leaves !== undefined || Math.max(bookmark.pace.run, bookmark.pace.lastRun) >= LONG_RUN
-    const canHelp = !source.node.balanced || (source.incarnation !== undefined && coversAllSeen)
-    if (isRecent && isWorthwhile && canHelp) await this.wait(bookmark, source.node, needed, signal)
-
-    // 2. If the replica is still behind, cancel a move that was only meant to spread the load.
-    read.leaves = undefined
-    const hasCaughtUp = this.allows(read, source)
-    if (!hasCaughtUp && leaves !== undefined) {
-      bookmark.replica = leaves
-      return fence
-    }
-
-    // 3. Add the ceiling to the fence. If the new fence covers everything that the caller has seen, it is enough by itself.
-    const position = this.positionOf(needed)
-    const canJoin = isRecent && position !== undefined && cluster.isWritten(fence.lineage) && (hasCaughtUp || !latestByTable)
-    if (!canJoin || coversAllSeen) read.seen = undefined
-    read.fenced = needed
-
-    if (!canJoin) return undefined
-    return { ...fence, ...splitPosition(Position.of([...entriesOf(fence), ...entriesOf(position)])) }
   }
 
   /** Waits up to `limitMs` until `node` has applied the ceiling, unless it is expected to take longer. */

@@ -40,7 +40,7 @@ import type { FenceChange, Raise, Walk } from '../../core/walk/walk.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { type Bookmark, neededOn, type Seen } from './bookmark.ts'
-import type { CallerRead, Callers } from './callers.ts'
+import type { BoundRead, Callers, OrderedRead } from './callers.ts'
 import type { Pace } from './pace.ts'
 import { LastingBookmark } from './read-pool-bookmarks.ts'
 
@@ -177,12 +177,12 @@ function pauseLimitMs({ run, readingMs }: Pace): number {
 }
 
 /** One read of a request. */
-export class RequestRead {
+export class RequestRead implements OrderedRead {
   /** Names the replica that the read stays with, if its own session's bookmark does not. */
   readonly prefers: Bookmark | undefined
   readonly #context: CommitWaitContext
   readonly #callers: Callers
-  readonly #read: CallerRead
+  readonly #read: BoundRead
   /** The preference when the read began. A read in flight must not undo a later one. */
   readonly #preferred: Node | undefined
   /** In a dry run: the primary only stands in for a replica. */
@@ -217,7 +217,6 @@ export class RequestRead {
     return this.#read.bookmark instanceof LastingBookmark && source.node.role === 'replica' && source.node !== this.#preferred
   }
 
-  /** The higher fence for a read that {@link allows} has kept from `source`. Rejects only at its signal. */
   async raise(walk: Walk, source: Source): Promise<FenceChange> {
     const { clock } = this.#context
     const { fence, ladder, raise, signal } = walk.request
@@ -248,7 +247,6 @@ export class RequestRead {
     return reason
   }
 
-  /** Notes the read's answer. */
   saw(source: Source): void {
     this.#countTime()
     const { prefers } = this
@@ -257,7 +255,6 @@ export class RequestRead {
     if (!this.#standsIn) this.#callers.saw(this.#read.bookmark, requestSourceOf(source))
   }
 
-  /** See `Callers.stream`. */
   stream<R>(source: Source, answer: Promise<R>): Promise<R> {
     return this.#standsIn ? answer : this.#callers.stream(this.#read.bookmark, requestSourceOf(source), answer)
   }

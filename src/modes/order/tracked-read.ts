@@ -2,8 +2,9 @@
  * Follows a read that depends on earlier statements. It keeps the read from showing an older state than its caller has seen, and
  * tells the read's session what it has shown.
  *
- * A read can have two bookmarks: its caller's (`callers.ts`) and its HTTP request's (`request-order.ts`). They differ in when a
- * wait is worthwhile, and only the request's yields when the primary is down. A transaction in the proxy can be bound by both.
+ * A read can have two bookmarks: its caller's (`caller-read.ts`) and its HTTP request's (`request-order.ts`). Both follow the
+ * rule of `callers.ts`. They differ in when a wait is worthwhile, and only the request's yields when the primary is down. A
+ * transaction in the proxy can be bound by both.
  */
 
 import type { Outcome } from '../../core/events/outcome.ts'
@@ -16,11 +17,11 @@ import type { ReadAnswer, ReadForm } from '../../core/read/read-form.ts'
 import type { ReadingParts, WantedRead } from '../../core/read/read-request.ts'
 import type { ReadTracker } from '../../core/read/read-tracker.ts'
 import type { Fence } from '../../core/routing/fence.ts'
-import { untilAborted } from '../../core/time/until-aborted.ts'
-import type { FenceChange, Restart, Walk } from '../../core/walk/walk.ts'
+import type { Restart, Walk } from '../../core/walk/walk.ts'
 import { reasonWithoutReplicas } from '../dry-run/replicas-off.ts'
 import { enterRead, type SentRead, sentRead } from '../sessions/fences/sent-read.ts'
-import type { CallerRead, Callers } from './callers.ts'
+import { CallerRead } from './caller-read.ts'
+import type { OrderedRead } from './callers.ts'
 import { beginRequestRead, type RequestRead } from './request-order.ts'
 
 type Parts<L extends Lease, N extends EngineNode<L>> = Pick<ReadingParts<L, N>, 'context' | 'latest'>
@@ -38,7 +39,6 @@ export function trackerOf<L extends Lease, N extends EngineNode<L>>(
 class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTracker {
   readonly #parts: Parts<L, N>
   readonly #read: WantedRead
-  readonly #callers: Callers
   readonly #ofCaller: CallerRead | undefined
   #ofRequest: RequestRead | undefined
   /** For a session: the last time that the read was sent. */
@@ -47,14 +47,11 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   #seesAtLeast: SentRead['seesAtLeast']
 
   constructor(parts: Parts<L, N>, read: WantedRead) {
-    const { session, options, needs } = read
-    const bookmark = options.bookmark ?? session?.bookmark
-    const isBound = needs.guarantee === 'commit-wait' || (needs.guarantee !== 'latest' && options.bookmark !== undefined)
+    const bookmark = read.options.bookmark ?? read.session?.bookmark
 
     this.#parts = parts
     this.#read = read
-    this.#callers = parts.latest.callers
-    this.#ofCaller = bookmark && this.#callers.beginRead(bookmark, isBound && !needs.isOptOut)
+    this.#ofCaller = bookmark && new CallerRead(parts.context, parts.latest.callers, bookmark, read)
   }
 
   get dropsFloorOnSilence(): boolean {
@@ -64,7 +61,7 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   /** Makes the router prefer the servers that keep the order. */
   begin(walk: Walk): void {
     const { request } = walk
-    if (this.#ofCaller !== undefined) this.#callers.prepare(this.#ofCaller, request.fence)
+    this.#ofCaller?.prepare(request.fence)
     this.#ofRequest = beginRequestRead(this.#read, this.#parts)
     request.order = this.#ofRequest
     request.prefers = this.#ofRequest?.prefers ?? this.#ofCaller?.bookmark
@@ -77,7 +74,7 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   /** A request's read must not queue for a replica that it cannot use. */
   beforeConnect({ walk, stop: { rung, to }, connection }: Attempt<Lease>): Restart | undefined {
     const applies = this.#ofRequest !== undefined && rung.fenced && to.kind === 'node' && connection === undefined
-    return applies ? this.#checkRequest(walk, sourceOf(to, to)) : undefined
+    return applies ? keepOrder(this.#ofRequest, walk, sourceOf(to, to)) : undefined
   }
 
   /** The caller's parallel reads then choose the same replica. */
@@ -87,10 +84,7 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
 
   beforeSend({ walk, stop }: Attempt<Lease>, source: Source): Restart | undefined {
     if (!stop.rung.fenced) return undefined
-
-    const ofCaller = this.#ofCaller
-    if (ofCaller === undefined || this.#callers.allows(ofCaller, source)) return this.#checkRequest(walk, source)
-    return () => this.#raiseForCaller(walk, ofCaller, source)
+    return keepOrder(this.#ofCaller, walk, source) ?? keepOrder(this.#ofRequest, walk, source)
   }
 
   sending(node: Node, fence: Fence): ReadForm | undefined {
@@ -101,23 +95,23 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   }
 
   follow<T>(source: Source, answer: Promise<T>): Promise<T> {
-    return this.#callers.stream(this.#ofCaller?.bookmark, source, this.#ofRequest?.stream(source, answer) ?? answer)
+    const followed = this.#ofRequest?.stream(source, answer) ?? answer
+    return this.#ofCaller?.stream(source, followed) ?? followed
   }
 
   accepted(walk: Walk, { node, lease, source }: Pass<Lease>, answer: ReadAnswer<unknown>): void {
     const { session, isTransaction } = this.#read
     const sent = this.#sent
     this.#seesAtLeast = sent?.seesAtLeast
+    this.#ofCaller?.saw(source)
     this.#ofRequest?.saw(source)
 
     // The connection decides, because a replica may have been promoted after it took the read's snapshot.
     const isFromPrimary = lease.writes !== undefined && !node.balanced
     if (isFromPrimary) walk.restoreFloor()
 
-    // A transaction notes its own statements for the caller and the session.
-    if (isTransaction) return
-    if (this.#ofCaller !== undefined) this.#callers.saw(this.#ofCaller.bookmark, source)
-    if (session === undefined || sent === undefined) return
+    // A transaction notes its own statements for the session.
+    if (isTransaction || session === undefined || sent === undefined) return
     enterRead(session, sent, answer)
     session.served.readFrom(sent.seesAtLeast, sent.staleMs)
   }
@@ -137,29 +131,10 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
     const reason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs, context.sampledLag?.())
     walk.primaryReason = this.#ofRequest?.predict(reason) ?? reason
   }
+}
 
-  #checkRequest(walk: Walk, source: Source): Restart | undefined {
-    const ofRequest = this.#ofRequest
-    if (ofRequest === undefined || ofRequest.allows(source, walk.request.raise)) return undefined
-    return () => ofRequest.raise(walk, source)
-  }
-
-  async #raiseForCaller(walk: Walk, ofCaller: CallerRead, source: Source): Promise<FenceChange> {
-    const { mode } = this.#read
-    const { context } = this.#parts
-    const { fence, ladder, signal } = walk.request
-
-    // The read will most likely run on this replica, so it counts towards its load during the wait.
-    source.node.load.noteWorkStarted()
-    try {
-      const startedAt = context.clock.now()
-      const raised = await this.#callers.raise(ofCaller, source, fence, signal)
-      walk.waitedMs += context.clock.now() - startedAt
-
-      const asLatest = { ...this.#read, needs: mode.needs({ guarantee: 'latest' }) }
-      return { fence: raised ?? (await untilAborted(Promise.resolve(mode.fence(asLatest, ladder)), signal)) }
-    } finally {
-      source.node.load.noteWorkEnded()
-    }
-  }
+/** Returns a restart with a higher fence if `source` may lack something that the read's bookmark has seen. */
+function keepOrder(read: OrderedRead | undefined, walk: Walk, source: Source): Restart | undefined {
+  if (read === undefined || read.allows(source, walk.request.raise)) return undefined
+  return () => read.raise(walk, source)
 }
