@@ -1,6 +1,6 @@
 /** Runs reads for engines that send with promises. `reading.ts` has the order of a read. */
 
-import { type OwnValue, ownResult, readOwn } from '../../modes/caches/own-values.ts'
+import { type OwnValue, readOwn } from '../../modes/caches/own-values.ts'
 import { isQuorum } from '../../modes/quorum/quorum.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
@@ -11,9 +11,9 @@ import { ReadBacklog } from '../fairness/read-backlog.ts'
 import type { Node } from '../node/node.ts'
 import { isTokenless } from '../position/guarantee.ts'
 import type { Fence } from '../routing/fence.ts'
-import type { CacheEntry } from '../routing/ladder.ts'
 import type { Run } from '../routing/read-cost.ts'
 import { NotServedError } from '../walk/not-served-error.ts'
+import type { CachedResult } from './cached-result.ts'
 import type { ReadAnswer, ReadForm } from './read-form.ts'
 import { needsWithoutSession } from './read-needs.ts'
 import type { ReadOptions } from './read-options.ts'
@@ -55,10 +55,10 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   }
 
   /**
-   * Runs one read. `cached`: the user's own value from the session cache, which a `sessionCache` rung may serve. After a wait
-   * or a failure it calls itself with the same `reading`. An `async` loop would make twice as many promises.
+   * Runs one read. After a wait or a failure it calls itself with the same `reading`. An `async` loop would make twice as many
+   * promises.
    */
-  read<R>(read: Read<L, R>, cached?: CacheEntry, reading = new Reading(this.#parts, read, cached)): Promise<R> {
+  read<R>(read: Read<L, R>, cached?: CachedResult<R>, reading = new Reading(this.#parts, read, cached)): Promise<R> {
     const { options, send, attempt } = read
     const chooseAgain = () => this.read(read, cached, reading)
     let run: Run | undefined
@@ -82,7 +82,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     try {
       to = reading.choose()
       if (to instanceof Promise) return to.then(chooseAgain, error => this.#retry(read, reading, error))
-      if (to.kind === 'cached') return Promise.resolve(accept({ result: ownResult(options.own!, to.entry) }))
+      if (to.kind === 'cached') return Promise.resolve(accept({ result: cached!.result() }))
     } catch (error) {
       return this.#retry(read, reading, error)
     }
@@ -142,7 +142,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   #readOwn<R>(session: Session, own: OwnValue<R>, read: Read<L, R>): Promise<R> {
     const { signal, scopes, ladder = session.ladder ?? this.#parts.context.ladder } = read.options
     const isAlone = signal !== undefined || ladder.some(isQuorum)
-    const load = async (cached?: CacheEntry) => ({ result: await this.read(read, cached), outcome: read.outcome! })
+    const load = async (cached?: CachedResult<R>) => ({ result: await this.read(read, cached), outcome: read.outcome! })
     return readOwn({ session, own, scopes, read: load, signal, isAlone }, this.#parts.context)
   }
 

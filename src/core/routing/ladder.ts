@@ -19,31 +19,10 @@ import type { Position } from '../position/position.ts'
 import type { TidemarkError } from '../support/errors.ts'
 import type { Fence } from './fence.ts'
 
-/** A copy of the value of `session.put()`, or the reason why it could not be copied. */
-export interface PutValue {
-  readonly value?: unknown
-  readonly problem?: string
-}
-
-/** A value that a user has just written. The session cache keeps it in memory for the same user's next reads. */
-export interface CacheEntry {
-  readonly rows: readonly Record<string, unknown>[]
-  /** Absent if the rows come from a statement. */
-  readonly put?: PutValue | undefined
+/** What a rung knows of a value that could answer the read without a server. */
+export interface CachedValue {
   /** The value is correct as of this position. */
   readonly position: Position
-  /**
-   * A position that includes everything that the value shows. `undefined`: not known, and then the value does
-   * not serve monotonic reads.
-   */
-  readonly bound?: Position | undefined
-  /**
-   * The value shows every write up to this position, by any session. Default: `zero`.
-   *
-   * Monotonic reads need it, because `position` is not enough. The server told `position` after the write. So
-   * `position` may include another session's later write to the same key, which the value does not show.
-   */
-  readonly floor?: Position | undefined
   /** When the value was stored, on the router's monotonic clock. Milliseconds. */
   readonly storedAt: number
 }
@@ -82,7 +61,7 @@ export interface Situation {
    */
   readonly writeQuorum: number
   /** The user's own value from the session cache, if it is new enough for the fence. */
-  readonly cached: CacheEntry | undefined
+  readonly cached: CachedValue | undefined
   /** The replica that the read's session or client stays with. Another one may cost a position query and a wait. */
   readonly preferred?: Node | undefined
   /** A number that changes from read to read. It spreads reads over nodes that are otherwise equal. */
@@ -121,10 +100,9 @@ export interface Vain {
   readonly kind: 'vain'
 }
 
-/** A step: serve the user's own value from the session cache. */
+/** A step: serve the situation's cached value. */
 export interface Cached {
   readonly kind: 'cached'
-  readonly entry: CacheEntry
 }
 
 /** A step: end the read with this error. */

@@ -8,7 +8,7 @@ import type { Node } from '../node/node.ts'
 import type { StatementKey } from '../node/read-times.ts'
 import type { Guarantee } from '../position/guarantee.ts'
 import type { Fence } from '../routing/fence.ts'
-import type { CacheEntry, Ladder, Rung } from '../routing/ladder.ts'
+import type { CachedValue, Ladder, Rung } from '../routing/ladder.ts'
 import type { ReadCost } from '../routing/read-cost.ts'
 import type { Requester } from './requester.ts'
 
@@ -69,7 +69,7 @@ export interface ReadRequest {
   /** The request only chooses the node of a transaction. Each read in it is counted when it has run. */
   readonly isUncounted?: boolean | undefined
   /** The user's own value from the session cache, if it is new enough for the fence. */
-  readonly cached?: CacheEntry | undefined
+  readonly cached?: CachedValue | undefined
 }
 
 /** Where a read stands on its ladder, and what has happened to it so far. */

@@ -5,11 +5,12 @@ import { type Events, publish } from '../../core/events/events.ts'
 import type { Served } from '../../core/events/outcome.ts'
 import type { Position } from '../../core/position/position.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
-import type { CacheEntry } from '../../core/routing/ladder.ts'
+import type { CachedResult } from '../../core/read/cached-result.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { allWrites, neededBy } from '../sessions/token/history.ts'
+import type { CacheEntry } from './cache-entry.ts'
 import { deepCopy } from './deep-copy.ts'
 import type { KeptValue, KeptWrite, SessionCaches } from './session-cache.ts'
 
@@ -31,10 +32,14 @@ export interface OwnValue<R> {
 }
 
 /** Converts a cached value into the result that the application expects. */
-export function ownResult<R>(own: OwnValue<R>, entry: CacheEntry): R {
+function ownResult<R>(own: OwnValue<R>, entry: CacheEntry): R {
   const { rows, put } = entry
   // The rows of a value that was put share their nested objects with it, which a reader must not be able to change.
   return own.withRows(copied(put?.value === undefined ? rows : asRows(deepCopy(put.value))))
+}
+
+function asCachedResult<R>(own: OwnValue<R>, entry: CacheEntry): CachedResult<R> {
+  return { position: entry.position, storedAt: entry.storedAt, result: () => ownResult(own, entry) }
 }
 
 /** The rows that a read with `{ cache: key }` gets for a value of `session.put()`. */
@@ -47,7 +52,7 @@ interface OwnRead<R> {
   readonly own: OwnValue<R>
   readonly scopes: readonly ScopeId[] | undefined
   /** Routes and sends the read. It gets the cached value if that is new enough, and the ladder chooses between it and a server. */
-  readonly read: (cached: CacheEntry | undefined) => Promise<Served<R>>
+  readonly read: (cached: CachedResult<R> | undefined) => Promise<Served<R>>
   readonly signal: AbortSignal | undefined
   readonly isAlone: boolean
 }
@@ -106,7 +111,7 @@ async function loadOwn<R>(
   own: OwnValue<R>,
   { needed, scopes }: { readonly needed: Position; readonly scopes: readonly ScopeId[] | undefined },
   context: OwnValuesContext,
-  read: (cached: CacheEntry | undefined) => Promise<Served<R>>,
+  read: (cached: CachedResult<R> | undefined) => Promise<Served<R>>,
 ): Promise<Served<R>> {
   const { caches, cluster, clock } = context
   const { author } = session
@@ -114,7 +119,7 @@ async function loadOwn<R>(
 
   const entry = caches.get(author, key)
   const isFresh = entry !== undefined && isNewEnough(entry, session, needed) && !caches.isOutdated(entry, scopes)
-  const served = await read(isFresh ? entry : undefined)
+  const served = await read(isFresh ? asCachedResult(own, entry) : undefined)
 
   if (served.outcome.rung === 'sessionCache') {
     publishCacheUse(session, context, 'hit')

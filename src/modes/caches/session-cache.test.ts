@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { T1, T2 } from '../../../test/core/fixtures.ts'
 import { Position } from '../../core/position/position.ts'
-import type { CacheEntry } from '../../core/routing/ladder.ts'
 import { VirtualClock } from '../../core/time/virtual-clock.ts'
+import type { CacheEntry } from './cache-entry.ts'
 import { SessionCaches } from './session-cache.ts'
 
 const at = (offset: number, timeline = T1) => Position.at(timeline, BigInt(offset))

@@ -17,12 +17,13 @@ import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Position } from '../../core/position/position.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
 import { isPresent } from '../../core/routing/fence.ts'
-import { type CacheEntry, defineRung, type Rung } from '../../core/routing/ladder.ts'
+import { defineRung, type Rung } from '../../core/routing/ladder.ts'
 import { pickReplica } from '../../core/routing/pick-replica.ts'
 import { MAX_ENTRIES, number } from '../../core/support/kinds.ts'
 import { checkOptions } from '../../core/support/options.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
 import { type Clock, systemClock, type Timer } from '../../core/time/clock.ts'
+import type { CacheEntry } from './cache-entry.ts'
 import { RecentWriters } from './recent-writers.ts'
 
 const DEFAULT_TTL_MS = 10_000
@@ -83,7 +84,7 @@ export function sessionCache(options: SessionCacheOptions = {}): Rung {
       // After a failover, a position may name two histories. Then no replica is known to have both.
       const isReplicated =
         older === undefined && pickReplica(situation, own === undefined ? fence : { kind: 'at', ...own })?.balanced === false
-      return isReplicated ? undefined : { kind: 'cached', entry: cached }
+      return isReplicated ? undefined : { kind: 'cached' }
     },
   })
 }

@@ -6,11 +6,12 @@ import { WaitingRoom } from '../../core/cluster/waiting-room.ts'
 import type { NodeConfig } from '../../core/node/node.ts'
 import { Position } from '../../core/position/position.ts'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
-import { type CacheEntry, type Rung, rulesOf, type Situation, type Step } from '../../core/routing/ladder.ts'
+import { type Rung, rulesOf, type Situation, type Step } from '../../core/routing/ladder.ts'
 import { primary } from '../../core/routing/primary.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import { VirtualClock } from '../../core/time/virtual-clock.ts'
 import { Router } from '../../core/walk/router.ts'
+import type { CacheEntry } from '../caches/cache-entry.ts'
 import { sessionCache } from '../caches/session-cache.ts'
 import { replica } from './replica.ts'
 import { sticky } from './sticky.ts'
@@ -161,10 +162,6 @@ describe('sessionCache', () => {
   test("serves the author's value while no replica has the write", () => {
     expect(serve(clusterAt(100, 50, 50), entry(80))).toBe('cached')
     expect(serve(clusterAt(100, 50, 50), undefined)).toBe('pass')
-    expect(step(sessionCache(), clusterAt(100, 50), at(80), { cached: entry(80) })).toEqual({
-      kind: 'cached',
-      entry: entry(80),
-    })
   })
 
   test('stops when a replica has the write', () => {
