@@ -1,6 +1,7 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
 
-import { EXPIRY_MS, type ShownEntry } from '../../src/modes/commit-wait/entry.ts'
+import type { ShownEntry } from '../../src/core/execution/entry-board.ts'
+import { EXPIRY_MS } from '../../src/modes/commit-wait/entry.ts'
 import type { Backend, Connection } from './connection.ts'
 import type { MarkTable } from './mark-table.ts'
 import type { InternalQuery, KeptDecision } from './protocol.ts'

@@ -5,11 +5,11 @@
 
 import type { Cluster } from '../../src/core/cluster/cluster.ts'
 import type { EngineNode, LatestAnswer, LogAnswer, LogRequest, NodeSpec, OlderTimeline } from '../../src/core/execution/engine.ts'
+import type { EntriesAnswer } from '../../src/core/execution/entry-board.ts'
 import type { Caller } from '../../src/core/fairness/fair-queue.ts'
 import type { Node } from '../../src/core/node/node.ts'
 import type { Observation } from '../../src/core/position/timeline.ts'
 import type { Clock } from '../../src/core/time/clock.ts'
-import type { EntriesAnswer } from '../../src/modes/commit-wait/entry.ts'
 import type { Mark } from '../../src/modes/sessions/store/store-mark.ts'
 import type { Connection } from './connection.ts'
 import { ConnectionPool, type SimulatedLease } from './connection-pool.ts'

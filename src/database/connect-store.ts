@@ -13,7 +13,6 @@ import { SharedWrites } from '../modes/sessions/store/shared-writes.ts'
 import type { MarkRow } from '../modes/sessions/store/store-mark.ts'
 import { StoredPositions } from '../modes/sessions/store/stored-positions.ts'
 import { needsMark, type TokenStore } from '../modes/sessions/store/token-store.ts'
-import { EMPTY_HISTORY } from '../modes/sessions/token/history.ts'
 import { DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.ts'
 import type { Executor } from './executor.ts'
 
@@ -62,7 +61,7 @@ function shareWritesIn<L extends Lease, N extends EngineNode<L>>(
     stored,
     cluster,
     latestPosition: () => executor.positions.latest(),
-    findLaterPrimary: writes => executor.context.lostWriteDetector.findLaterPrimary({ history: { ...EMPTY_HISTORY, writes } }),
+    findLaterPrimary: writes => executor.context.lostWriteDetector.findLaterPrimary(writes),
   })
   Object.assign(executor.context, { pendingShares: new PendingShares(sharedWrites, currentWork) })
   return sharedWrites

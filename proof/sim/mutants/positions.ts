@@ -74,7 +74,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/execution/lost-write-detector.ts',
-        find: '!someTimeline(history, each => isLater(each, timeline))',
+        find: '!hasTimeline(position, each => isLater(each, timeline))',
         replace: 'true',
       },
     ],

@@ -148,3 +148,10 @@ export class Position {
     return this.isZero ? 'zero' : this.entries.map(e => `${e.lineage}@${e.offset}`).join(' + ')
   }
 }
+
+/** Whether `test` holds for any timeline that the position names. */
+export function hasTimeline({ entries }: Position, test: (timeline: string) => boolean): boolean {
+  // Every statement comes here, so this creates neither a closure nor an iterator.
+  for (let i = 0; i < entries.length; i++) if (test(entries[i]!.lineage)) return true
+  return false
+}

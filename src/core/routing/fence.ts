@@ -1,17 +1,14 @@
 /**
  * Fences: what a node must have applied to serve a read.
  *
- * A session's fence is computed from the positions of its writes and reads. A failover begins a new history of the log.
- * So a position from an older history must first be translated into the present one, or reported as possibly lost.
+ * A failover begins a new timeline, so a position on an older one must first be translated to the present one, or reported as
+ * possibly lost.
  */
 
-import { type History, neededBy } from '../../modes/sessions/token/history.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Node } from '../node/node.ts'
 import type { Verdict } from '../position/failover-verdict.ts'
-import type { Guarantee } from '../position/guarantee.ts'
 import { Position, type PositionEntry } from '../position/position.ts'
-import type { ScopeId } from '../position/scope-id.ts'
 import { isLater, isPositionless } from '../position/timeline.ts'
 
 /**
@@ -65,7 +62,6 @@ type FenceKind =
 
 /** Every healthy node satisfies this fence. */
 export const NO_FENCE: Fence = Object.freeze({ kind: 'none' })
-const PRIMARY_FENCE: Fence = Object.freeze({ kind: 'primary' })
 
 /** Whether the known position of `node` proves that it satisfies the fence. */
 export function opens(fence: Fence, node: Node): boolean {
@@ -103,18 +99,6 @@ export function splitPosition(position: Position): FencePosition {
   const first = position.entries[0]!
   if (position.entries.length === 1) return first
   return { ...first, others: position.without(Position.at(first.lineage, first.offset)) }
-}
-
-/** The fence for a session's next read. With `scopes`, only for a read of those keys, objects or tables. */
-export function fenceOf(history: History, guarantee: Guarantee, cluster: Cluster, scopes?: readonly ScopeId[]): Fence {
-  const needed = neededBy(history, guarantee, scopes)
-  const first = needed.entries[0]
-  if (first !== undefined && (needed.entries.length > 1 || !isPresent(first.lineage, cluster))) {
-    return fenceOfOlder(history, needed, cluster)
-  }
-  if (history.uncertain) return primaryFence(needed)
-  if (first === undefined) return NO_FENCE
-  return { kind: 'at', lineage: first.lineage, offset: first.offset }
 }
 
 /**
@@ -202,42 +186,3 @@ export function keptOf(position: Position, cluster: Cluster): Position {
 function mayBeLater({ lineage, offset }: PositionEntry, cluster: Cluster): boolean {
   return cluster.numbering === undefined ? isLater(lineage, cluster.timeline) : cluster.verdict(lineage, offset) === 'unknown'
 }
-
-function primaryFence(position: Position): Fence {
-  return position.isZero ? PRIMARY_FENCE : { kind: 'primary', position }
-}
-
-/** The fence for a session that has positions in other histories than the cluster's present one. */
-function fenceOfOlder(history: History, needed: Position, cluster: Cluster): Fence {
-  const translated = translate(needed, cluster)
-  const [first] = translated.entries
-  const settled = translated.entries.length === 1 && first !== undefined
-  const isKept = settled
-    ? isPresent(first.lineage, cluster)
-    : translated.entries.every(({ lineage }) => cluster.isWritten(lineage))
-  if (isKept) return history.uncertain ? primaryFence(translated) : { kind: 'at', ...splitPosition(translated) }
-
-  // The token comes from a later history than this router knows. A node that has applied the position may
-  // serve. The primary that this router knows is outdated and may not. Before it comes to this, the caller has
-  // asked every node for its position again.
-  if (settled && !history.uncertain && !cluster.primary?.usable && isLater(first.lineage, cluster.timeline)) {
-    return { kind: 'at', ...first }
-  }
-
-  const lost = Position.of(translated.entries.filter(({ lineage }) => !cluster.isWritten(lineage)))
-  // Only a primary can say what has become of numbered commits. Until one answers, nothing is known to be lost.
-  if (cluster.numbering !== undefined && !cluster.writable) return primaryFence(translated)
-
-  // An uncertain session gets this fence, too, and not `primary`. The loss must be reported first, because the
-  // primary's answer then replaces the session's old position.
-  return { kind: 'possibly-lost', position: lost, verdict: worstVerdict(lost, cluster) }
-}
-
-/** The verdict to report when the failover has treated several positions differently: a certain one before `unknown`. */
-function worstVerdict(lost: Position, cluster: Cluster): Verdict {
-  const verdicts = lost.entries.map(entry => cluster.verdict(entry.lineage, entry.offset))
-  return SEVERITY.find(each => verdicts.includes(each)) ?? 'unknown'
-}
-
-/** The verdicts on writes that a failover may have lost. The first one that applies is reported. */
-const SEVERITY: readonly Verdict[] = ['possibly-lost', 'foreign', 'unknown']

@@ -1,5 +1,6 @@
 /** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
 
+import { fenceOf } from '../../modes/sessions/fences/fence-of.ts'
 import { optInOf } from '../../modes/sessions/session/request-needs.ts'
 import type { Session } from '../../modes/sessions/session/session.ts'
 import { publish } from '../events/events.ts'
@@ -12,7 +13,7 @@ import { isTokenless } from '../position/guarantee.ts'
 import type { ReadFacts } from '../read/read-needs.ts'
 import { needsWithoutSession } from '../read/read-needs.ts'
 import { noteRead } from '../read/read-on-primary.ts'
-import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.ts'
+import { type Fence, NO_FENCE, opens } from '../routing/fence.ts'
 import type { Step } from './transaction-steps.ts'
 
 /** With these reasons a replica should have served. The others are no fallbacks, so no alert counts them. */

@@ -2,10 +2,11 @@
 
 import { inBackground } from '../../core/context/in-background.ts'
 import type { OperatorLog } from '../../core/events/operator-log.ts'
+import type { EntryBoard } from '../../core/execution/entry-board.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
 import { usesOnlyPrimary } from '../../core/routing/primary.ts'
-import { type EntryBoard, entryOf } from './entry.ts'
+import { entryOf } from './entry.ts'
 import { InSync } from './in-sync.ts'
 import { syncLogger } from './out-of-sync.ts'
 import type { HealthContext } from './replica-health.ts'

@@ -1,5 +1,6 @@
 /** The entry that each process with commit wait publishes on the primary, and its text. `in-sync.ts` has the rules. */
 import { createHash } from 'node:crypto'
+import type { ShownEntry } from '../../core/execution/entry-board.ts'
 
 /** A process extends its waits by this fraction, because its clock may run faster than another process's. */
 export const CLOCK_MARGIN = 0.05
@@ -24,41 +25,8 @@ export interface Entry {
   readonly readsFrom: readonly string[]
 }
 
-/** An entry as it is read from the primary. Any client can forge one. */
-export interface ShownEntry {
-  readonly text: string
-  /** Names a connection that publishes it, for the operator. */
-  readonly by: string
-}
-
 export interface OtherEntry extends Entry {
   readonly by: string
-}
-
-/** The primary's answer to an exchange of entries: see {@link EntryBoard.show}. */
-export interface EntriesAnswer {
-  /** The incarnation of the server that has answered. */
-  readonly incarnation: string
-  /** The connection that shows the caller's entry, as in `LatestAnswer`. `undefined`: none can, as behind a pooler. */
-  readonly connection: object | undefined
-  readonly others: readonly ShownEntry[]
-  /** @internal Set if the engine itself logs why it has no `connection`. */
-  readonly isExplained?: boolean
-}
-
-/** How an engine keeps the entries of commit wait on the primary `node`. Each method settles within `timeoutMs`. */
-export interface EntryBoard<N> {
-  /**
-   * Shows `text` (ASCII, at most 63 bytes) on the connection of `EngineNode.latest`, and **after that** reads the other
-   * entries. The entry must stand until the next call, or until its connection ends. It should end after five idle seconds.
-   */
-  show(node: N, text: string, timeoutMs: number): Promise<EntriesAnswer>
-  /** Ends the entry of an idle process. Not needed if `EngineNode.rest` closes its connection. */
-  withdraw?(node: N, timeoutMs: number): Promise<void>
-  /** Reads the entries without a further connection. Without this method, a process that lacks commit wait is not warned. */
-  read?(node: N, timeoutMs: number): Promise<readonly ShownEntry[]>
-  /** The part of an incarnation that all database users see alike. Default: all of it. */
-  serverOf?(incarnation: string): string
 }
 
 const TEXT = new RegExp(`^${ENTRY_PREFIX}(\\d{1,5}) ((?:[\\w*-]{4})*)/((?:[\\w*-]{4})*)$`)

@@ -41,22 +41,11 @@
  */
 
 import { inBackground } from '../../core/context/in-background.ts'
+import type { EntriesAnswer, EntryBoard } from '../../core/execution/entry-board.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Timer } from '../../core/time/clock.ts'
 import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../../core/time/moment.ts'
-import {
-  CLOCK_MARGIN,
-  type EntriesAnswer,
-  type Entry,
-  type EntryBoard,
-  EXPIRY_MS,
-  entryOf,
-  GRACE_MS,
-  LEASE_MS,
-  type OtherEntry,
-  textOf,
-  whoSkips,
-} from './entry.ts'
+import { CLOCK_MARGIN, type Entry, EXPIRY_MS, entryOf, GRACE_MS, LEASE_MS, type OtherEntry, textOf, whoSkips } from './entry.ts'
 import { ReadLease } from './read-lease.ts'
 import { ReplicaChoice } from './replica-choice.ts'
 import type { HealthContext } from './replica-health.ts'

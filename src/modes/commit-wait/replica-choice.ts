@@ -10,9 +10,11 @@
  * sync. A new process that lacks a replica then slows only itself, and a new replica stays out until every process lists it.
  * Leaving it out is safe by rule 2 of `in-sync.ts`. A reader that has not seen this entry is covered by `WaitList.inherit`.
  */
+
+import type { EntryBoard } from '../../core/execution/entry-board.ts'
 import type { Node } from '../../core/node/node.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
-import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry, whoSkips } from './entry.ts'
+import { ALL_SERVERS, type Entry, keyOf, MAX_SERVERS, type OtherEntry, whoSkips } from './entry.ts'
 import { type HealthContext, ReplicaHealth } from './replica-health.ts'
 
 /** After this time the other processes have given up on a dead replica too, and this one has seen their entries. */

@@ -17,6 +17,7 @@ import type { Fences } from './fences/fences.ts'
 import { latestWithOwn } from './fences/latest-with-own.ts'
 import type { Session } from './session/session.ts'
 import type { SessionGate } from './session-gate.ts'
+import { allSeen } from './token/history.ts'
 
 export type Trackers = Required<Pick<Mode, 'trackRead'>>
 
@@ -91,7 +92,7 @@ export class SessionMode implements Mode {
   }
 
   findLaterPrimary(): Promise<void> | undefined {
-    return this.#parts.context.lostWriteDetector.findLaterPrimary(this.session)
+    return this.#parts.context.lostWriteDetector.findLaterPrimary(allSeen(this.session.history))
   }
 
   checkPrimary(lease: Lease): void {

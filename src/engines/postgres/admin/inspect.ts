@@ -1,6 +1,6 @@
 import type pg from 'pg'
+import type { ShownEntry } from '../../../core/execution/entry-board.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
-import type { ShownEntry } from '../../../modes/commit-wait/entry.ts'
 import type { ConnectionFailure } from '../../sql/admin/connection-problem.ts'
 import type { PostgresNodeSpec } from '../config.ts'
 import { isBalancingPgpool } from '../connections/identify/pgpool.ts'

@@ -1,5 +1,7 @@
 /** An entry of commit wait is the `application_name` of one connection. Every role may see those. */
-import { ENTRY_PREFIX, EXPIRY_MS, type ShownEntry } from '../../../modes/commit-wait/entry.ts'
+
+import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import { ENTRY_PREFIX, EXPIRY_MS } from '../../../modes/commit-wait/entry.ts'
 
 /** PostgreSQL has this setting since version 14. */
 const TIMEOUT = "pg_catalog.current_setting('idle_session_timeout', true)"

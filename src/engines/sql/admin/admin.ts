@@ -1,8 +1,8 @@
 /** What `tidemark status` asks of an engine. */
 import type { AuthorityStatus } from '../../../core/cluster/authority.ts'
+import type { ShownEntry } from '../../../core/execution/entry-board.ts'
 import type { DatabaseConfig } from '../../../database/database-config.ts'
 import type { NodeStatus } from '../../../database/node-status.ts'
-import type { ShownEntry } from '../../../modes/commit-wait/entry.ts'
 
 export interface Problem {
   /**

@@ -1,5 +1,7 @@
 /** What the entries of commit wait on the primary tell of its replicas. An entry lists replicas, and gives no reasons. */
-import { entryOf, keyOf, type ShownEntry, whoSkips } from '../../../modes/commit-wait/entry.ts'
+
+import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import { entryOf, keyOf, whoSkips } from '../../../modes/commit-wait/entry.ts'
 import type { Problem } from './admin.ts'
 
 /** The findings for the primary that shows these entries. `servers`: how many the cluster has. */

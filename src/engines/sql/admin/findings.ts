@@ -1,9 +1,10 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
 
+import type { ShownEntry } from '../../../core/execution/entry-board.ts'
 import { isTooSkewed } from '../../../core/node/clock-skew.ts'
 import { LAG_DEFAULTS } from '../../../core/node/lag-limits.ts'
 import { duration } from '../../../core/time/duration.ts'
-import { entryOf, type ShownEntry } from '../../../modes/commit-wait/entry.ts'
+import { entryOf } from '../../../modes/commit-wait/entry.ts'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.ts'
 import { entryProblems, keptOut } from './entry-findings.ts'
 

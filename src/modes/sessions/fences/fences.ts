@@ -11,11 +11,13 @@ import { positionOfWriter } from '../../../core/execution/position-of-writer.ts'
 import type { PrimaryAccess } from '../../../core/execution/primary-access.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
-import { type Fence, fenceOf, keptOf } from '../../../core/routing/fence.ts'
+import { type Fence, keptOf } from '../../../core/routing/fence.ts'
 import { endAppliedRedirect } from '../session/redirect-floor.ts'
 import type { Session } from '../session/session.ts'
 import { neededBy } from '../token/history.ts'
+import { fenceOf } from './fence-of.ts'
 import { withFloor } from './floors.ts'
+import { prepareOnPrimary, prepareSession } from './prepare-session.ts'
 
 type Primary = Pick<PrimaryAccess<Lease, EngineNode>, 'acquire'>
 
@@ -76,10 +78,10 @@ export class Fences {
     signal: AbortSignal | undefined,
     onPrimary: boolean,
   ): Fence | Promise<Fence> {
-    const { cluster, lostWriteDetector } = this.#context
+    const { cluster } = this.#context
     const { timeline } = cluster
 
-    const preparing = onPrimary ? lostWriteDetector.prepareOnPrimary(session) : lostWriteDetector.prepare(session)
+    const preparing = onPrimary ? prepareOnPrimary(session, this.#context) : prepareSession(session, this.#context)
     if (preparing === undefined) return this.#fenceNow(session, scopes, signal)
 
     // Only once per timeline. A position that cannot be judged after that is not waited for again.
@@ -109,9 +111,8 @@ export class Fences {
    * of a write is not known, a write may be lost, or it has not arrived from another region. Never rejects.
    */
   async isCertain(session: Session): Promise<boolean> {
-    const { cluster, lostWriteDetector } = this.#context
-    await lostWriteDetector.prepare(session)
-    const fence = fenceOf(session.causal.here, session.guarantee, cluster)
+    await prepareSession(session, this.#context)
+    const fence = fenceOf(session.causal.here, session.guarantee, this.#context.cluster)
     return !session.causal.lacksAbroad && (fence.kind === 'none' || fence.kind === 'at')
   }
 
@@ -121,7 +122,7 @@ export class Fences {
    */
   async keptOf(position: Position): Promise<Position> {
     const { cluster, lostWriteDetector } = this.#context
-    await lostWriteDetector.preparePosition(position)
+    await lostWriteDetector.prepare(position)
     return keptOf(position, cluster)
   }
 

@@ -8,10 +8,11 @@ import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position, PositionEntry } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { splitTimeline } from '../../../core/position/timeline.ts'
-import { type Fence, fenceOf, NO_FENCE, opens } from '../../../core/routing/fence.ts'
+import { type Fence, NO_FENCE, opens } from '../../../core/routing/fence.ts'
 import { isReadable } from '../../../core/routing/pick-replica.ts'
 import type { CausalHistory } from '../session/causal-history.ts'
 import { neededBy } from '../token/history.ts'
+import { fenceOf } from './fence-of.ts'
 
 /** A floor and a replica's lag both come from polls, so each is a little out of date. */
 const LAG_MARGIN_MS = 5_000

@@ -2,10 +2,10 @@ import { expect, test } from 'vitest'
 import { answer, clusterAt, SECRET, T1 } from '../../../../test/core/fixtures.ts'
 import { Monitor } from '../../../core/cluster/monitor.ts'
 import { WaitingRoom } from '../../../core/cluster/waiting-room.ts'
-import { fenceOf } from '../../../core/routing/fence.ts'
 import { VirtualClock } from '../../../core/time/virtual-clock.ts'
 import { Session } from '../session/session.ts'
 import { TokenCodec } from '../token/codec.ts'
+import { fenceOf } from './fence-of.ts'
 import { settleByPrimary } from './settle-by-primary.ts'
 
 /** The primary was at 10 when it was last asked. `says`: where it is now; `undefined`: it does not tell. */

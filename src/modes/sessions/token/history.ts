@@ -9,7 +9,7 @@
  */
 
 import type { Guarantee } from '../../../core/position/guarantee.ts'
-import { MAX_OFFSET, Position } from '../../../core/position/position.ts'
+import { hasTimeline, MAX_OFFSET, Position } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
 import type { Clock } from '../../../core/time/clock.ts'
 import { boundMarks, joinMarks, type Marks, sameMarks } from './scope.ts'
@@ -123,6 +123,11 @@ export function allWrites({ writes, marks }: History): Position {
   return all
 }
 
+/** A position that includes everything that the session wrote or read. */
+export function allSeen(history: History): Position {
+  return allWrites(history).join(history.reads)
+}
+
 /**
  * The position that a read must see. A read of some scopes (keys, objects or tables) waits only for writes to
  * those scopes and for writes without a scope. A read without scopes (`undefined`) waits for all writes.
@@ -156,11 +161,5 @@ export function mapHistory(history: History, change: (position: Position) => Pos
 export function someTimeline({ writes, marks, reads }: History, test: (timeline: string) => boolean): boolean {
   if (hasTimeline(writes, test) || hasTimeline(reads, test)) return true
   if (marks !== undefined) for (const mark of marks.values()) if (hasTimeline(mark, test)) return true
-  return false
-}
-
-function hasTimeline({ entries }: Position, test: (timeline: string) => boolean): boolean {
-  // Every statement comes here, so this creates neither a closure nor an iterator.
-  for (let i = 0; i < entries.length; i++) if (test(entries[i]!.lineage)) return true
   return false
 }

@@ -1,8 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/fixtures.ts'
-import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from '../../modes/sessions/token/history.ts'
-import { Position } from '../position/position.ts'
-import { type Fence, fenceOf, isLeftMeanwhile, isReplaced } from './fence.ts'
+import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../../test/core/fixtures.ts'
+import { Position } from '../../../core/position/position.ts'
+import { type Fence, isLeftMeanwhile, isReplaced } from '../../../core/routing/fence.ts'
+import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from '../token/history.ts'
+import { fenceOf } from './fence-of.ts'
 
 const wrote = (writes: Position, other: Partial<History> = {}): History => ({ ...EMPTY_HISTORY, writes, ...other })
 const at = (timeline: string, offset: bigint) => Position.at(timeline, offset)
