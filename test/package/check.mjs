@@ -44,7 +44,7 @@ const { version, exports, bin, peerDependencies } = readJson(join(PROJECT, 'pack
 const peers = Object.keys(peerDependencies)
 const directory = mkdtempSync(join(tmpdir(), 'tidemark-package-'))
 const tarball = join(directory, `tidemark-${version}.tgz`)
-let failures = 0
+const failures = []
 
 try {
   await check('it packs, with everything that it exports', pack)
@@ -86,8 +86,8 @@ try {
 } finally {
   rmSync(directory, { recursive: true })
 }
-console.log(failures === 0 ? 'The package is fine.' : `${failures} of the checks above failed.`)
-process.exitCode = failures === 0 ? 0 : 1
+console.log(failures.length === 0 ? 'The package is fine.' : `${failures.length} checks failed. The first: ${failures[0]}`)
+process.exitCode = failures.length === 0 ? 0 : 1
 
 async function check(what, work) {
   const startedAt = performance.now()
@@ -98,7 +98,7 @@ async function check(what, work) {
   const seconds = `${((performance.now() - startedAt) / 1000).toFixed(1)} s`
   console.log(`${error === undefined ? 'ok    ' : 'FAILED'}  ${what.padEnd(60)} ${seconds.padStart(7)}`)
   if (error === undefined) return
-  failures++
+  failures.push(`${what}: ${error.message.slice(0, 1_000)}`)
   // A program that failed has said why on its standard output or error.
   console.log([error.message, error.stdout, error.stderr].filter(Boolean).join('\n').replaceAll(/^/gm, '        '))
 }

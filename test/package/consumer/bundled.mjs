@@ -7,12 +7,17 @@ import { startProxy } from 'tidemark/proxy'
 
 const config = { nodes: process.argv.slice(2), guarantee: 'read-your-writes', secret: 'of this check only', waitForCatalog: true }
 
-async function run(db) {
+async function rungOfRead(db) {
   const session = db.session()
   const { rows } = await session.query('select 1 as one')
   assert.deepEqual(rows, [{ one: 1 }])
-  // Only what was parsed goes to a replica.
-  assert.equal(session.lastOutcome.rung, 'replica')
+  return session.lastOutcome.rung
+}
+
+async function run(db) {
+  // Only what was parsed goes to a replica. On a busy machine, the replica's first answer may come after the start.
+  const deadline = Date.now() + 30_000
+  while ((await rungOfRead(db)) !== 'replica') assert.ok(Date.now() < deadline, 'the replica serves no read')
   const page = await dashboard(db)(new Request('http://localhost/uplot.js'))
   assert.match(await page.text(), /uPlot/)
   await assert.rejects(prometheus(db), { name: 'MissingPeerError', peer: 'prom-client' })

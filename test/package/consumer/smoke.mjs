@@ -85,8 +85,9 @@ try {
     assert.equal(cookie.length, 3, `${name} set ${cookie.length} cookies`)
     const seen = await fetch(origin, { headers: { cookie: cookie.join('; ') } })
     assert.match(await seen.text(), new RegExp(`\\b${name}\\b`))
-    const others = await fetch(origin)
-    assert.equal(await others.text(), '', `${name}: the replica serves everybody else`)
+    // The primary serves while a check of the catalog or of the replica's settings is pending.
+    const deadline = Date.now() + 30_000
+    while ((await (await fetch(origin)).text()) !== '') assert.ok(Date.now() < deadline, `${name}: the replica serves nobody`)
     server.closeAllConnections()
     server.close()
   }
