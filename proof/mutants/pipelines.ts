@@ -2,8 +2,25 @@
 import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const proxy = (name: string) => ['test/proxy/pipelines.long.test.ts', name] as const
+const library = (name: string) => ['test/pool/pipelines.long.test.ts', name] as const
 
 export const PIPELINE_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/sql/pool/pipeline.ts', [
+    [
+      'early-statement-overtakes',
+      'if (before.finish !== undefined) this.#sendPinned',
+      'this.#sendPinned',
+      library('results, errors and their order are those of a plain pool'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/pool/read-group.ts', [
+    [
+      'group-needs-no-fence',
+      'readOnly: true, isCursor: true',
+      "readOnly: true, guarantee: 'eventual', isCursor: true",
+      library('reads share a trip to the primary if the replica lags'),
+    ],
+  ]),
   ...mutantsOf('src/proxy/client/route/following-reads.ts', [
     [
       'follower-overtakes-write',

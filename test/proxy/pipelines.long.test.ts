@@ -1,5 +1,5 @@
 /** Reads that a client sends without waiting for answers share a position query and a round trip. */
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { ProxyOptions } from '../../src/proxy/open-proxy.ts'
 import { message, parse, query, SYNC } from '../../src/proxy/wire/index.ts'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
@@ -66,10 +66,8 @@ describe.each([
     const client = await open(options, first)
     const labels = ['first-sent', 'a', 'b', 'last-sent']
 
-    await until(async () => {
-      const lines = await wires.inOneTrip('replica-1', () => answersTo(client, labels.map(where)))
-      return rowsOf(lines).join() === on('replica-1', ...labels).join()
-    }, 'the replica serves all reads')
+    const lines = await wires.inOneTrip('replica-1', () => answersTo(client, labels.map(where)))
+    expect(rowsOf(lines)).toEqual(on('replica-1', ...labels))
   })
 
   test('a read sees the write before it in the same pipeline', async () => {
@@ -98,26 +96,16 @@ test('queued reads follow the first to the primary if the replica lags', async (
 
 test('a read that arrives later gets a fence of its own', async () => {
   const client = await open()
+  const before = Number(await client.value(COUNT))
+  onTestFinished(() => cluster.resume('replica-1'))
 
-  await until(async () => {
-    let isSent = false
-    const writeAndRead = async () => {
-      await cluster.pause('replica-1')
-      await cluster.query('primary', 'insert into notes default values')
-      client.send(query(COUNT))
-      isSent = true
-    }
-
-    const reading = () => answersTo(client, ['first-sent', 'last-sent'].map(where))
-    const rows = rowsOf(await wires.inOneTrip('replica-1', reading, writeAndRead))
-    if (!isSent) return false
-
-    const counted = rowsOf(await client.until())
-    await cluster.resume('replica-1')
-
-    expect(counted).toEqual([String((await cluster.query('primary', COUNT))[0]!.count)])
-    return rows[0] === on('replica-1', 'first-sent')[0]
-  }, 'the replica has served the earlier reads')
+  const writeAndRead = async () => {
+    await cluster.pause('replica-1')
+    await cluster.query('primary', 'insert into notes default values')
+    client.send(query(COUNT))
+  }
+  await wires.inOneTrip('replica-1', () => answersTo(client, ['first-sent', 'last-sent'].map(where)), writeAndRead)
+  expect(rowsOf(await client.until())).toEqual([String(before + 1)])
 })
 
 test.each(['select', 'begin read only'])('after "%s", the answers are those of a direct connection', async first => {

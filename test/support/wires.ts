@@ -21,29 +21,29 @@ export class Wires {
   }
 
   /**
-   * Runs `work`. If it sends the text `first-sent` to `node`, that connection gets no answers until it has carried `last-sent`,
-   * too. `meanwhile` runs before the answers pass, and gets the socket to the server.
+   * Resolves to the result of `work` once it has sent the texts `first-sent` and `last-sent` to `node` in one go. It is repeated
+   * until then, because a late check of the catalog or a lagging replica rightly separates them. `meanwhile` runs before their
+   * answers pass, and gets the socket to the server.
    */
   async inOneTrip<T>(node: string, work: () => Promise<T>, meanwhile?: (socket: Socket) => unknown): Promise<T> {
     const proxy = this.#proxies.get(node)!
-    let held: Socket | undefined
-    let sent = ''
+    let holding: Promise<unknown> | undefined
     proxy.onRequest = (chunk, socket) => {
-      if (held === undefined && chunk.includes('first-sent')) held = socket.pause()
-      if (socket === held) sent += chunk.toString('latin1')
+      if (holding !== undefined || !chunk.includes('first-sent') || !chunk.includes('last-sent')) return
+      holding = Promise.try(() => meanwhile?.(socket.pause())).finally(() => socket.resume())
     }
 
-    let hasEnded = false
-    const working = work()
-    void Promise.allSettled([working]).then(() => (hasEnded = true))
+    let result!: T
     try {
-      await until(() => hasEnded || sent.includes('last-sent'), 'the last statement is sent before the first is answered')
-      if (held !== undefined) await meanwhile?.(held)
+      await until(async () => {
+        result = await work()
+        return holding !== undefined
+      }, `${node} gets the statements in one trip`)
+      await holding
     } finally {
       proxy.onRequest = undefined
-      held?.resume()
     }
-    return await working
+    return result
   }
 
   async close(): Promise<void> {

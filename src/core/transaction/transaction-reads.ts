@@ -67,6 +67,11 @@ export class TransactionReads<L extends Lease> {
     return routed === undefined || isOutdated ? this.#countOnPrimary(step) : this.#countRouted(step, routed)
   }
 
+  /** For single reads that share the ladder's choice: each is a transaction of its own, whose end calls {@link clear}. */
+  routeBy(outcome: Outcome): void {
+    this.#routed = outcome
+  }
+
   /** No transaction is open any more, or the open one needs the primary from now on. */
   clear(): void {
     this.#routed = undefined

@@ -84,6 +84,8 @@ export interface Step extends EngineStep {
   readonly session: Session | undefined
   /** Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
+  /** Set for a write that was pipelined. Its position says nothing about a later time. Default: now. */
+  readonly sentAt?: number | undefined
   /** Default: by `statement`, `standby` and `onlySets`. */
   readonly consequences?: Consequences
   /** With the next field, see `OrderFacts`. */

@@ -354,7 +354,7 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
 
     const expectsEnd = isOpen ? statement.transactionAfter === 'closed' : statement.transactionAfter !== 'open'
     const bookmark = session?.bookmark ?? this.bookmark
-    return { step, expectsEnd, sentAt: clock.now(), bookmark, seen: bookmark?.seen }
+    return { step, expectsEnd, sentAt: step.sentAt ?? clock.now(), bookmark, seen: bookmark?.seen }
   }
 
   /** The answer of a replaced primary does not count. The rows of a write that does count are staged for the session cache. */

@@ -59,6 +59,11 @@ export function answerTo(
   })
 }
 
+/** Whether it is a `query` or `execute` that leaves the connection's options as they are, also while it runs. */
+export function isPlainCall({ call, settings }: Request): boolean {
+  return call !== undefined && settings === undefined
+}
+
 /** Returns a request as it is. A text, or options of mysql2, are sent by `query`. */
 export function toRequest(input: Request | QueryOptions | string, values: unknown): Request {
   return typeof input === 'object' && 'send' in input ? input : requestOf('query', input, values)

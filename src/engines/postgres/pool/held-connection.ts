@@ -5,7 +5,13 @@ import { usesRemoteApply } from '../../../core/routing/write-policy.ts'
 import type { Transaction } from '../../../core/transaction/transaction.ts'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.ts'
 import { separatePoolOf } from '../../sql/connections/separate-pools.ts'
-import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/pool/held-connection.ts'
+import {
+  type ClientStatement,
+  type Effect,
+  SqlHeldConnection,
+  type StatementResult,
+  type TakeAnswer,
+} from '../../sql/pool/held-connection.ts'
 import { keepsSnapshot } from '../../sql/pool/keep-movable.ts'
 import { asksForReplica } from '../../sql/statement/classified.ts'
 import type { Lease } from '../connections/application/lease.ts'
@@ -19,7 +25,7 @@ import type { Fetches } from '../driver/plan.ts'
 import type { Reply } from '../driver/steps.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
 import type { CarriedSettings } from '../send/carried-settings.ts'
-import { finish, Interrupt, type Sending } from '../send/interrupt.ts'
+import { finish, finishForError, Interrupt, type Sending } from '../send/interrupt.ts'
 import { byValues, copyOf, effectOf, maySetRole } from '../send/local-settings.ts'
 import { endLongCommit, REMOTE_APPLY_LOCAL } from '../send/remote-apply.ts'
 import { cancelOn } from '../send/routed-reads.ts'
@@ -30,6 +36,7 @@ import { OWN_TYPES } from '../server/own-types.ts'
 import type { Classified } from '../statement/classified.ts'
 import { KeptLease } from './kept-lease.ts'
 import { takesLock, warnOfLeftLock } from './left-locks.ts'
+import { mayPipe, sendPiped } from './piped-statement.ts'
 import { readWithTimeout, startTimer } from './timed-statement.ts'
 
 /** Words by which a text can commit. */
@@ -239,6 +246,22 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     const before = usesRemoteApply(plan.policy) ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.#beforeRead(statement, canMove)
     const waits = before !== undefined && !isPipelined(this.lease.connection)
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
+  }
+
+  protected pipe(statement: ClientStatement<PostgresTypes>, needsPosition: boolean): TakeAnswer<PostgresTypes> | undefined {
+    const { kept: lease } = this.transaction
+    if (this.#settings !== undefined || !mayPipe(lease, statement)) return undefined
+
+    this.#note(statement)
+    const replying = sendPiped(lease, statement)
+    const position = needsPosition ? queryPosition(lease) : undefined
+
+    return async () => {
+      const { result, error } = await replying
+      this.timeout = undefined
+      const answer = this.#answerOf(result, finishForError({ lease, target: this.target, interrupt: undefined }, error))
+      return position === undefined ? answer : { ...answer, position: () => position }
+    }
   }
 
   /** A failed check of the read's functions moves the transaction. Where it cannot move, the check would only fail the read. */

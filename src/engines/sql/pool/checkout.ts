@@ -53,7 +53,9 @@ import { Untouched } from './client-states/untouched.ts'
 import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.ts'
 import { keepsSnapshot, mustStayMovable } from './keep-movable.ts'
 import { runWithLeftState, streamWithLeftState } from './left-state.ts'
+import { Pipeline } from './pipeline.ts'
 import type { PlainTransaction } from './plain-transaction.ts'
+import { Queued } from './queued.ts'
 import { StatementQueue } from './statement-queue.ts'
 
 const NOTHING: readonly string[] = []
@@ -69,6 +71,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   readonly options: SqlCheckoutOptions<T>
   readonly #bookmarks: ClientBookmarks<T>
   readonly #rules: ClientRules<T>
+  /** Made when a statement first waits behind another, if the application has asked its driver to pipeline. */
+  #pipeline: Pipeline<T> | undefined
   /** `discarded`: it was released with an error, so its running statements may fail. */
   #release: 'released' | 'discarded' | undefined
   /** The error with which {@link holdConnection} has last failed. */
@@ -96,6 +100,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Emits the events of a lost connection, which were held back while the client could outlive it. */
   abstract reportLoss(error: unknown): void
 
+  /** Whether the pool has the driver's option for sending statements without waiting for earlier answers. */
+  protected abstract get hasPipelineOption(): boolean
+
   /** Adds `waitSignal`, the client's share and the engine's own fields for a read that needs none of the client's connections. */
   protected abstract optionsForRead(options: StatementOptions, waitSignal: AbortSignal): StatementOptions
 
@@ -110,6 +117,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** The texts that the client has answered itself, and holds back for its next transaction. */
   protected get unsent(): readonly string[] {
     return NOTHING
+  }
+
+  /** The connection that runs the client's statements, unless that is a single routed read. */
+  protected get runningOn(): C | undefined {
+    return this.heldConnection ?? (this.#pipeline?.connection as C | undefined)
   }
 
   get isOnPrimary(): boolean {
@@ -167,8 +179,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
     let done: StatementResult<T['result']>
     try {
-      const endsTransaction = () => this.inTransaction && this.#factsOf(input).kind === 'end'
-      done = await this.enqueue(() => this.#runCancellable(input, values, options), endsTransaction, input)
+      const queued = this.queue.isEmpty ? undefined : this.#queuedFor(input, values, options)
+      done = await this.enqueue(() => this.#runCancellable(input, values, options, queued), input, queued)
     } catch (error) {
       throw this.failed(error)
     }
@@ -189,7 +201,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
     if (discard) {
       this.queue.abort()
-      this.heldConnection?.cut()
+      this.runningOn?.cut()
     }
     this.queue.finally(() => this.#finishRelease())
   }
@@ -258,6 +270,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return this.queue.untilAborted(wait => this.statements.run(scope, input, values, this.optionsForRead(options, wait)))
   }
 
+  /** Called for a read that has run without a connection of the client's own. */
+  noteRoutedRead(_statement: ClientStatement<T>, _running: Promise<unknown>): void {}
+
   /** Runs a single read outside a transaction, on the primary's connection that the client keeps. */
   readPinned(statement: ClientStatement<T>): Promise<T['result']> {
     return this.#connection.read(statement)
@@ -286,15 +301,30 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return error
   }
 
-  protected enqueue<R>(job: () => Promise<R>, alwaysRuns?: () => boolean, input?: Input<T>): Promise<R> {
-    if (isListener()) {
-      const text = input === undefined ? undefined : this.statements.textOf(input)
-      return asPoolWork(this.statements, () => this.enqueue(job, alwaysRuns), text)
-    }
+  protected enqueue<R>(job: () => Promise<R>, input?: Input<T>, queued?: Queued<T>): Promise<R> {
+    if (!isListener()) return this.#enqueue(job, input, queued)
 
-    return this.isReleased
-      ? Promise.reject(new Error('Client was released and is not queryable'))
-      : this.queue.run(job, alwaysRuns)
+    const text = input === undefined ? undefined : this.statements.textOf(input)
+    return asPoolWork(this.statements, () => this.#enqueue(job, input, undefined), text)
+  }
+
+  #enqueue<R>(job: () => Promise<R>, input: Input<T> | undefined, queued: Queued<T> | undefined): Promise<R> {
+    if (this.isReleased) return Promise.reject(new Error('Client was released and is not queryable'))
+
+    this.#pipeline?.add(queued)
+    if (this.queue.isEmpty) return this.queue.run(job)
+
+    return this.queue.runBehind(job, {
+      endsTransaction: () => input !== undefined && this.inTransaction && this.#factsOf(input).kind === 'end',
+      isSent: () => queued?.finish !== undefined,
+    })
+  }
+
+  #queuedFor(input: Input<T>, values: Values<T>, options: StatementOptions): Queued<T> | undefined {
+    if (isListener() || !this.hasPipelineOption) return undefined
+
+    this.#pipeline ??= new Pipeline(this)
+    return new Queued(input, values, options)
   }
 
   protected readyFor(scope: Scope, text: string | undefined, options?: StatementOptions): Promise<void> | undefined {
@@ -315,15 +345,34 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const scope = this.options.scope(text)
     const options = this.#rules.optionsFor(scope, text, own, this.heldConnection)
 
-    const classifyAndRun = () => {
-      this.queue.throwIfAborted()
-      const classified = this.statements.classify(text, options, this.heldConnection?.transaction.kept)
-      this.#rules.refuseWrite(classified, text)
-      return this.state.run({ input, values, classified, scope, options, isRetry })
-    }
+    const classifyAndRun = () =>
+      this.state.run(this.#classified({ input, values, scope, options, isRetry }, text, this.heldConnection))
 
     const ready = this.#whenReady(scope, text, options)
     return ready === undefined ? classifyAndRun() : ready.then(classifyAndRun)
+  }
+
+  /** As {@link runNow} up to the sending, for a statement that waits. `undefined`: that needs its turn. It may also throw. */
+  prepareEarly(input: Input<T>, values: Values<T>, own: StatementOptions, connection?: C): ClientStatement<T> | undefined {
+    const hasRegions = this.statements.executor.context.regions !== undefined
+    if (!this.own.isSettled || this.unsent.length > 0 || this.isClosed || hasRegions) return undefined
+
+    const text = this.statements.textOf(input)
+    const scope = this.options.scope(text)
+    const options = this.#rules.optionsFor(scope, text, own, this.heldConnection)
+    if (this.readyFor(scope, text, options)?.catch(() => {})) return undefined
+    return this.#classified({ input, values, scope, options }, text, connection)
+  }
+
+  #classified(
+    given: Omit<ClientStatement<T>, 'classified'>,
+    text: string | undefined,
+    connection: C | undefined,
+  ): ClientStatement<T> {
+    this.queue.throwIfAborted()
+    const classified = this.statements.classify(text, given.options, connection?.transaction.kept)
+    this.#rules.refuseWrite(classified, text)
+    return Object.assign(given, { classified })
   }
 
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
@@ -350,9 +399,12 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return streamWithLeftState(this, text, run).catch(error => this.#fail(text ?? '', NO_OPTIONS, error))
   }
 
-  #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
+  #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions, queued: Queued<T> | undefined): Running<T> {
     const fail = (error: unknown) => this.#fail(input, options, error)
     try {
+      const pipelined = queued && this.#pipeline?.run(queued)
+      if (pipelined !== undefined) return pipelined.catch(fail)
+
       const running = this.own.isSettled ? this.runNow(input, values, options) : runWithLeftState(this, input, values, options)
       return running.catch(fail)
     } catch (error) {

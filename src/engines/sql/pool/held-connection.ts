@@ -39,7 +39,12 @@ export interface ClientStatement<T extends SqlTypes> {
   readonly isOwn?: boolean
   /** Whether it is being retried already, so that a failed BEGIN is not sent yet again. */
   readonly isRetry?: boolean
+  /** Set if it was sent before its turn: see `pipeline.ts`. */
+  readonly early?: { readonly sentAt: number; readonly takeAnswer: TakeAnswer<T> }
 }
+
+/** Takes the place of `send` for a statement that the server has already. */
+export type TakeAnswer<T extends SqlTypes> = () => Promise<StepAnswer<T['result']>>
 
 /**
  * What a statement leaves in a read-only transaction on a replica:
@@ -87,6 +92,12 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Sends a statement, once. Never rejects: an error is a part of the answer. `options.signal` cancels the statement. */
   protected abstract send(statement: ClientStatement<T>, plan: StepPlan, canMove: boolean): Promise<StepAnswer<T['result']>>
+
+  /**
+   * Sends a single read or write behind those that have no answer yet. `undefined`: the driver or the connection does not allow
+   * that. `needsPosition`: it may commit, and its position will probably be asked for.
+   */
+  protected abstract pipe(statement: ClientStatement<T>, needsPosition: boolean): TakeAnswer<T> | undefined
 
   /** Whether the statement asks for its connection's id. Cancelling by a replica's id would hit another connection on the primary. */
   protected abstract showsConnectionId(classified: T['classified']): boolean
@@ -222,7 +233,9 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     options.signal?.throwIfAborted()
     const text = this.#statements.textOf(statement.input)
     const step = this.#stepOf(statement, text, canMove)
-    const outcome = await this.transaction.run(step, plan => this.#noteSent(statement, this.send(statement, plan, canMove)))
+    const send = (plan: StepPlan) =>
+      this.#noteSent(statement, statement.early?.takeAnswer() ?? this.send(statement, plan, canMove))
+    const outcome = await this.transaction.run(step, send)
     this.ended(classified, outcome)
     this.#noteServed(statement, text, outcome)
     this.writes.note(statement, step, text, outcome)
@@ -231,6 +244,25 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     if (timeout === undefined) return outcome
     await this.transaction.held
     throw timeout
+  }
+
+  /** Sends a statement before its turn, and returns what is left of {@link query}. `undefined`: nothing was sent. */
+  sendEarly(statement: ClientStatement<T>): (() => Promise<StatementResult<T['result']>>) | undefined {
+    const { scope, classified } = statement
+    const { clock, commitWait } = this.#statements.executor
+    // A position query must directly follow each of that session's reads.
+    if (sessionOf(scope)?.guarantee === 'monotonic-reads') return undefined
+
+    const mayCommit = !this.inTransaction && !classified.standby
+    const isTracked = sessionOf(scope) !== undefined || scope === 'eventual' || commitWait !== undefined
+    const sentAt = clock.now()
+    const takeAnswer = this.pipe(statement, mayCommit && isTracked)
+    if (takeAnswer === undefined) return undefined
+
+    return async () => {
+      await this.transaction.held
+      return await this.query({ ...statement, early: { sentAt, takeAnswer } }, !this.onPrimary)
+    }
   }
 
   /**
@@ -373,6 +405,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       share: options.share,
       showsReplicatedRows: classified.showsReplicatedRows,
       canMove,
+      sentAt: standby ? undefined : sent.early?.sentAt,
       isStream: isStream(sent.input),
       mayCommit: hasCommitWait ? this.mayCommit(classified, text) : undefined,
     }

@@ -1,5 +1,13 @@
 const SETTLED = Promise.resolve()
 
+/** What the queue asks about a statement that has waited, at its turn. */
+interface Waiting {
+  /** Then {@link StatementQueue.failWaiting} spares it. */
+  endsTransaction(): boolean
+  /** Whether the server has it already, so that only its answer may fail it. */
+  isSent(): boolean
+}
+
 /** Runs the statements of one client one after the other, as a connection does. */
 export class StatementQueue {
   /** Settles when the last statement has ended. */
@@ -35,11 +43,20 @@ export class StatementQueue {
     return this.#tail
   }
 
-  /** `alwaysRuns`: whether {@link failWaiting} spares the statement. It is called at the statement's turn. */
-  run<T>(statement: () => Promise<T>, alwaysRuns?: () => boolean): Promise<T> {
-    // Most clients send one statement at a time, which needs no chain of promises.
-    const result =
-      this.#length++ === 0 ? statement() : this.#tail.then(this.#unlessFailed(this.#unlessClosed(statement), alwaysRuns))
+  /** For an empty queue. Most clients send one statement at a time, which needs no chain of promises. */
+  run<T>(statement: () => Promise<T>): Promise<T> {
+    this.#length++
+    return this.#endWith(statement())
+  }
+
+  /** For a queue that is not empty. */
+  runBehind<T>(statement: () => Promise<T>, waiting: Waiting): Promise<T> {
+    const checked = this.#unlessFailed(this.#unlessClosed(statement), waiting)
+    this.#length++
+    return this.#endWith(this.#tail.then(() => (waiting.isSent() ? statement() : checked())))
+  }
+
+  #endWith<T>(result: Promise<T>): Promise<T> {
     this.#tail = result.then(this.#onSettled, this.#onSettled)
     return result
   }
@@ -133,13 +150,13 @@ export class StatementQueue {
     this.#tail = this.#tail.then(job)
   }
 
-  #unlessFailed<T>(statement: () => Promise<T>, alwaysRuns: (() => boolean) | undefined): () => Promise<T> {
+  #unlessFailed<T>(statement: () => Promise<T>, waiting: Waiting): () => Promise<T> {
     return () => {
       const failure = this.#failure
       if (failure === undefined || failure.count === 0) return statement()
 
       failure.count--
-      return alwaysRuns?.() ? statement() : Promise.reject(failure.error)
+      return waiting.endsTransaction() ? statement() : Promise.reject(failure.error)
     }
   }
 

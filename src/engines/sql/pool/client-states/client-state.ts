@@ -69,6 +69,8 @@ export interface Client<T extends SqlTypes, C extends SqlHeldConnection<T> = Sql
   needsPrimaryForSnapshot(begin: ClientStatement<T>, modes?: TransactionModes): boolean
   withBookmark<O extends StatementOptions>(scope: Scope, options: O): O
   runNow(input: Input<T>, values: Values<T>, own: StatementOptions): Running<T>
+  prepareEarly(input: Input<T>, values: Values<T>, own: StatementOptions, connection?: C): ClientStatement<T> | undefined
+  noteRoutedRead(statement: ClientStatement<T>, running: Promise<unknown>): void
   runWithoutConnection(statement: ClientStatement<T>): Promise<T['result']> | undefined
   readPinned(statement: ClientStatement<T>): Promise<T['result']>
   beginAgain(statement: ClientStatement<T>, error: unknown): Running<T>
