@@ -42,8 +42,8 @@ export const DEPENDENCY_MUTANTS: readonly SourceMutant[] = [
     ['cursor-time-comes-after-reads', ' && !onlyAsksTime(classified)', '', CURSOR],
     ['first-read-is-forgotten', 'firstReadsBeforeTime.add(this.#firstRead)', '', CURSOR],
   ]),
-  ...mutantsOf('src/engines/sql/send/statements.ts', [
-    ['time-value-ignores-clock', ' || this.hasTimeValue(statement)', '', TIME_VALUE],
+  ...mutantsOf('src/engines/sql/send/pending-statement.ts', [
+    ['time-value-ignores-clock', ' || statements.hasTimeValue(input, values)', '', TIME_VALUE],
   ]),
   ...mutantsOf('src/proxy/client/route/replica-read.ts', [
     ['proxy-time-value-ignores-clock', ' || bindsTimeValue(step)', '', TIME_VALUE],

@@ -42,7 +42,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       rule('the primary pool gives a token for a write, which moves only the reads of its author'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/send/statements.ts', [
+  ...mutantsOf('src/engines/sql/send/pending-statement.ts', [
     [
       'update-takes-spare',
       'share: shareOfStatement(classified, options),',

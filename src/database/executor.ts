@@ -147,7 +147,9 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (needs.primary !== 'only') return this.#reads.run({ mode, session, needs, options, send, isUncounted })
 
     const { signal, bookmark, isStream } = options
-    return this.write(mode, { read: { needs }, signal, handler: options, bookmark, isStream }, asWrite(send))
+    // The options may be a handler of writes too, which must not take this read for one.
+    const handler = { onServed: options.onServed?.bind(options) }
+    return this.write(mode, { read: { needs }, signal, handler, bookmark, isStream }, asWrite(send))
   }
 
   /** As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */

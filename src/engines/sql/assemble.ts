@@ -44,7 +44,7 @@ export function assemble<T extends DatabaseTypes>(
   const opening = new Opening(database.clock, database.cluster, () => database.nodes)
   const tableScopes = config.scopes === 'tables'
   const statements = dialect.statements({ executor: database.executor, opening, tableScopes, hasDefaultGuarantee }, database)
-  statements.frequentWrites.isInBackground = () => current.isInBackground
+  statements.reports.frequentWrites.isInBackground = () => current.isInBackground
   statements.left.callers.isInBackground = () => current.isInBackground
   statements.left.idleMs = poolIdleMs
   statements.checkOut = options => dialect.checkOut({ ...options, statements })
@@ -60,7 +60,7 @@ export function assemble<T extends DatabaseTypes>(
     get remedies() {
       return { ...remedies, ...statements.remedies }
     },
-    statements: () => statements.reasons.top(),
+    statements: () => statements.reports.reasons.top(),
   }
 
   return { config, hasDefaultGuarantee, dialect, database, statements, opening }

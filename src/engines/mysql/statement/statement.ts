@@ -1,4 +1,4 @@
-import type { TextAccess } from '../../sql/statement/data-access.ts'
+import type { TextAccess } from '../../sql/statement/classified.ts'
 
 /**
  * Which state of its connection a statement uses: variables, locks, temporary tables, `LAST_INSERT_ID()`, the id of

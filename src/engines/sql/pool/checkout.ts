@@ -174,7 +174,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
    * wait holds the later statements, too.
    */
   async run(input: Input<T>, values?: Values<T>, options = NO_OPTIONS): Promise<T['result']> {
-    const entry = needsEntry(options) && this.statements.beginEntry(this.options.scope(), this.statements.textOf(input))
+    const entry = needsEntry(options) && this.statements.reports.beginEntry(this.options.scope(), this.statements.textOf(input))
     if (entry) return await entry.endAfter(this.run(input, values, withEntry(options, entry)))
 
     let done: StatementResult<T['result']>
@@ -378,7 +378,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
   protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
     const scope = this.options.scope(text)
-    const entry = needsEntry(NO_OPTIONS) ? this.statements.beginEntry(scope, text) : undefined
+    const entry = needsEntry(NO_OPTIONS) ? this.statements.reports.beginEntry(scope, text) : undefined
     if (entry === undefined) return await this.#stream(scope, text, NO_OPTIONS, work)
 
     const noteFailure = (error: unknown) => {

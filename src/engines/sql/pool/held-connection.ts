@@ -15,8 +15,9 @@ import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import { type DryRunStatement, DryRunTransaction } from '../send/dry-run-refusals.ts'
 import { countIfMoved } from '../send/moved-reads.ts'
+import { isStream } from '../send/pending-statement.ts'
 import { primaryReasonOf } from '../send/primary-reason-of.ts'
-import { isStream, type SqlStatements } from '../send/statements.ts'
+import type { SqlStatements } from '../send/statements.ts'
 import { consequencesOf } from '../statement/consequences.ts'
 import { NeedsPrimaryError, whyPrimary } from '../statement/needs-primary-error.ts'
 import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.ts'
@@ -80,7 +81,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
 
   constructor(transaction: Transaction<T['lease'], K>, statements: SqlStatements<T>) {
     this.transaction = transaction
-    this.writes = new TransactionWrites(transaction, statements.frequentWrites, statements.executor.log)
+    this.writes = new TransactionWrites(transaction, statements.reports.frequentWrites, statements.executor.log)
     this.target = statements.executor.targetOf(transaction.node)
     this.#statements = statements
     this.#standsIn = transaction.onPrimary && transaction.reads.outcome !== undefined
@@ -338,7 +339,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     const { scope, options, isOwn } = sent
     if (this.onPrimary && error === undefined && !isOwn) countIfMoved(this.#statements, sent, text, durationMs)
     if (served === undefined) return
-    this.#statements.noteServed(scope, text, served, durationMs)
+    this.#statements.reports.noteServed(scope, text, served, durationMs)
 
     // The first read's outcome also has the wait of its BEGIN, which the log has shown already.
     const entry = options.logEntry

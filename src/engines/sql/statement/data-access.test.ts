@@ -104,7 +104,10 @@ test.each([
 test('only the classifiers and data-access.ts name the facts', () => {
   const src = join(import.meta.dirname, '../../..')
   const namesFact = file => /\b(dataAccess|needsWritableServer|isProvenRead)\b/.test(readFileSync(join(src, file), 'utf8'))
-  const files = globSync('**/*.ts', { cwd: src, exclude: ['**/*.test.ts', 'engines/{mysql,postgres}/statement/**'] })
+  const files = globSync('**/*.ts', {
+    cwd: src,
+    exclude: ['**/*.test.ts', '**/classified.ts', 'engines/{mysql,postgres}/statement/**'],
+  })
 
   expect(files.filter(namesFact)).toEqual([join('engines', 'sql', 'statement', 'data-access.ts')])
 })

@@ -10,28 +10,8 @@
  * The first two are independent. `LOCK TABLE` changes no data, but a replica refuses it. `CALL` may write, but a replica runs it.
  * Hints and options change none of the three. `consequences.ts` says what follows from the answers.
  */
-import type { SqlClassified, SqlStatement } from './classified.ts'
+import type { CatalogAccess, SqlClassified, SqlStatement, TextAccess } from './classified.ts'
 import { beginsLikeWrite } from './skim.ts'
-
-/**
- * - `none`: it touches no row and takes no lock, like SET, a savepoint or an unlock.
- * - `reads`: it changes no data, although it may read rows, take a lock or leave state.
- * - `may-write`: the text does not rule out a write. On PostgreSQL that includes most queries, whose names the catalog judges.
- */
-export type DataAccess = 'none' | 'reads' | 'may-write'
-
-/** What the text alone shows. */
-export interface TextAccess {
-  readonly dataAccess: DataAccess
-  /** Whether the text itself writes or locks, so that a read-only server refuses it. Code that it calls does not count. */
-  readonly needsWritableServer: boolean
-}
-
-/** What the catalog adds. MySQL's classifier has none, so there a view may still hide a write (`code-watch.ts`). */
-export interface CatalogAccess {
-  /** Whether the statement is a query that certainly writes nothing. Default false. */
-  readonly isProvenRead?: boolean
-}
 
 /** Whether the text touches no row and takes no lock, so that it has no replica to wait for. */
 export function touchesNoData({ dataAccess }: TextAccess): boolean {

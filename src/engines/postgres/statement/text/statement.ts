@@ -1,4 +1,4 @@
-import type { TextAccess } from '../../../sql/statement/data-access.ts'
+import type { TextAccess } from '../../../sql/statement/classified.ts'
 import type { TransactionModes } from '../../../sql/statement/transaction-modes.ts'
 import type { ConstantSetting } from './constant-settings.ts'
 import type { SessionUse } from './session-use.ts'

@@ -1,5 +1,5 @@
 /** Finds what a parsed SQL text depends on and which settings it changes by itself, without the code that it reaches. */
-import type { DataAccess } from '../../../sql/statement/data-access.ts'
+import type { DataAccess } from '../../../sql/statement/classified.ts'
 import { STATEFUL } from './builtins.ts'
 import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from './dependencies.ts'
 import type { Fields } from './parser.ts'
