@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks'
 import type { StatementOptions } from '../options/query-options.ts'
-import { isStream } from '../send/statements.ts'
+import { isStream } from '../send/pending-statement.ts'
 import type { Input, SqlTypes, Values } from '../statement/sql-types.ts'
 import type { Client, Running } from './client-states/client-state.ts'
 import type { ClientStatement, SqlHeldConnection } from './held-connection.ts'
