@@ -5,7 +5,7 @@ const SUITE = 'the session cache and degraded reads work from an ORM, on Postgre
 const rule = (name: string) => ['test/rules/session-cache.long.test.ts', `${SUITE} ${name}`] as const
 
 export const SESSION_CACHE_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/transaction/pending-puts.ts', [
+  ...mutantsOf('src/modes/caches/pending-puts.ts', [
     [
       'rolled-back-value-is-served',
       "progress === 'committed' ?",

@@ -5,8 +5,7 @@
 
 import type { Position } from '../../src/core/position/position.ts'
 import type { ReadAnswer, ReadForm } from '../../src/core/read/read-form.ts'
-import type { Sent } from '../../src/core/write/sent.ts'
-import type { WritePlan } from '../../src/core/write/writes.ts'
+import type { Sent, WritePlan } from '../../src/core/write/sent.ts'
 import type { SimulatedLease } from './connection-pool.ts'
 import { capturedPosition, identityOf, observationOf, upperBoundOf } from './position-answers.ts'
 import type { Row } from './protocol.ts'

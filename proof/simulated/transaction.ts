@@ -97,7 +97,7 @@ class Running {
   async run(transaction: Transaction<SimulatedLease>, request: Request): Promise<StepOutcome<Rows | null>> {
     const { signal, scope, writePolicy } = this.#options
     const statement = factsOf(request)
-    await transaction.waitForLatest(statement, false, signal)
+    await transaction.latest?.wait(statement, false, signal)
     const step = { statement, standby: request.kind === 'read', session: this.#session, scopes: scopeIds(scope), writePolicy }
     const outcome = await transaction.run(step, ({ asks }) => this.#send(transaction, request, asks))
     if (outcome.error !== undefined) throw signal?.aborted ? signal.reason : outcome.error

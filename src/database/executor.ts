@@ -28,9 +28,8 @@ import type { TransactionLink } from '../core/transaction/transaction-steps.ts'
 import type { Consequences } from '../core/write/consequences.ts'
 import type { WriteOptions } from '../core/write/write-options.ts'
 import { asWrite, type SendWrite, Writes } from '../core/write/writes.ts'
-import { CommitWait } from '../modes/commit-wait/commit-wait.ts'
-import { FrequentCommits } from '../modes/commit-wait/frequent-commits.ts'
-import { Commits } from '../modes/commits/commits.ts'
+import type { CommitWait } from '../modes/commit-wait/commit-wait.ts'
+import type { FrequentCommits } from '../modes/commit-wait/frequent-commits.ts'
 import { Modes, type ScopeOrMode } from '../modes/modes.ts'
 import type { Callers } from '../modes/order/callers.ts'
 import type { ReadScope, Scope } from '../modes/scope.ts'
@@ -67,7 +66,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   readonly #transactions: TransactionStarter<L, N>
 
   constructor(context: ExecutionContext<L, N>) {
-    const { cluster, inSync } = context
+    const { cluster } = context
     this.context = context
     this.cluster = cluster
     this.clock = context.clock
@@ -81,30 +80,26 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
     const gate = new RequestGate(context.watched)
     const latest = new LatestFences(context)
-    const modes = new Modes({ context, gate, primary, latest })
+    const modes = new Modes({ context, gate, primary, latest, latestPosition: () => this.positions.latest() })
     this.modes = modes
     this.#latest = latest
     this.callers = latest.callers
     this.positions = new PositionChecks({ context, gate, latest, primary, recentFence: () => modes.recent?.fence() })
-    this.frequentCommits = new FrequentCommits(context)
-    this.commitWait = inSync && new CommitWait(inSync, context, this.frequentCommits, () => this.positions.latest())
+    this.frequentCommits = modes.frequentCommits
+    this.commitWait = modes.commitWait
 
-    const { inFlight, replicaErrors, failedSetups, failover, commitWait, callers, positions } = this
-    const commits = new Commits(context)
+    const { inFlight, replicaErrors, failedSetups, failover, positions } = this
     this.#reads = new Reads({ context, inFlight, failover, latest, replicaErrors, failedSetups })
     context.router.waitingRoom.onWanted = new LogFlusher(context).want
-    this.#writes = new Writes(context, primary, inFlight, commits, commitWait, callers)
+    this.#writes = new Writes(context, primary, inFlight)
     this.#transactions = new TransactionStarter({
       context,
-      gate: modes.sessionGate,
       inFlight,
       failover,
       primary,
       reads: this.#reads,
-      commits,
-      commitWait,
-      callers,
       positions,
+      track: modes.transactions.track,
     })
   }
 

@@ -5,12 +5,12 @@ import type { Node } from '../core/node/node.ts'
 import type { TokenlessGuarantee } from '../core/position/guarantee.ts'
 import type { ReadOptions } from '../core/read/read-options.ts'
 import type { SendRead } from '../core/read/reads.ts'
-import type { Transaction } from '../core/transaction/public-transaction.ts'
 import type { BeginOptions } from '../core/transaction/transaction-starter.ts'
 import type { TransactionLink } from '../core/transaction/transaction-steps.ts'
 import type { WriteOptions } from '../core/write/write-options.ts'
 import type { SendWrite } from '../core/write/writes.ts'
 import type { Session } from '../modes/sessions/session/public-session.ts'
+import type { Transaction } from './public-transaction.ts'
 
 /** Says for whom a statement runs: a session, no session on any replica (`eventual`), or no session on the `primary`. */
 export type Scope = Session | 'eventual' | 'primary'

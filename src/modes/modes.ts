@@ -8,9 +8,15 @@ import type { RequestGate } from '../core/execution/request-gate.ts'
 import { Admission } from '../core/fairness/admission.ts'
 import { defaultMode } from '../core/latest/default-mode.ts'
 import type { LatestFences } from '../core/latest/latest-fences.ts'
+import type { Position } from '../core/position/position.ts'
+import { CommitWait } from './commit-wait/commit-wait.ts'
 import { CommitWaitFences } from './commit-wait/commit-wait-fences.ts'
 import { commitWaitMode, jobMode } from './commit-wait/commit-wait-mode.ts'
+import { FrequentCommits } from './commit-wait/frequent-commits.ts'
 import { RecentFences } from './commit-wait/recent-fences.ts'
+import { Commits } from './commits/commits.ts'
+import { TrackedTransactions } from './commits/tracked-transactions.ts'
+import { trackWithoutSession } from './commits/tracked-write.ts'
 import { trackerOf } from './order/tracked-read.ts'
 import type { Scope } from './scope.ts'
 import { Fences } from './sessions/fences/fences.ts'
@@ -28,6 +34,8 @@ interface CoreParts<L extends Lease, N extends EngineNode<L>> {
   readonly gate: RequestGate
   readonly primary: PrimaryAccess<L, N>
   readonly latest: LatestFences<L, N>
+  /** See `PositionChecks.latest`. */
+  readonly latestPosition: () => Promise<Position | undefined>
 }
 
 export class Modes<L extends Lease, N extends EngineNode<L>> {
@@ -37,6 +45,10 @@ export class Modes<L extends Lease, N extends EngineNode<L>> {
   readonly sessionPositions: SessionPositions
   /** `undefined`: commit wait is not configured. */
   readonly recent: RecentFences | undefined
+  /** Delays the acknowledgement of commits. `undefined`: commit wait is not configured. */
+  readonly commitWait: CommitWait | undefined
+  readonly frequentCommits: FrequentCommits
+  readonly transactions: TrackedTransactions
   readonly #ofSessions: SessionModeParts
   readonly #withoutSession: Readonly<Record<Exclude<Scope, Session>, Mode>>
 
@@ -51,12 +63,18 @@ export class Modes<L extends Lease, N extends EngineNode<L>> {
 
     this.recent = context.inSync && new RecentFences(context.inSync, context, latest.queries)
     const commitWaitFences = new CommitWaitFences({ context, latest, fences, recent: this.recent })
+    this.frequentCommits = new FrequentCommits(context)
+    this.commitWait = context.inSync && new CommitWait(context.inSync, context, this.frequentCommits, core.latestPosition)
+    const commitParts = { context, commits: new Commits(context), callers: latest.callers, commitWait: this.commitWait }
+    this.transactions = new TrackedTransactions(commitParts, sessionGate)
+
     // Even without a session, an option of the statement or of the database may call for a tracker.
     const trackers: Trackers = { trackRead: read => trackerOf(read, core) }
-    this.#ofSessions = { context, sessionGate, fences, latest, commitWaitFences, trackers }
+    this.#ofSessions = { context, sessionGate, fences, latest, commitWaitFences, trackers, commitParts }
 
-    const byDefault = { ...defaultMode(core, 'latest'), ...trackers }
-    const eventual = { ...defaultMode(core, 'eventual'), ...trackers }
+    const trackCommit = trackWithoutSession(commitParts)
+    const byDefault = { ...defaultMode(core, 'latest'), ...trackers, trackCommit }
+    const eventual = { ...defaultMode(core, 'eventual'), ...trackers, trackCommit }
     this.#withoutSession = {
       latest: context.guarantee === 'commit-wait' ? jobMode(byDefault) : byDefault,
       'commit-wait': commitWaitMode(byDefault, commitWaitFences),

@@ -3,8 +3,8 @@ import type { Edit, Mutant } from './mutant.ts'
 
 const WRITER = 'src/modes/commit-wait/commit-wait.ts'
 const READER = 'src/modes/commit-wait/recent-fences.ts'
-const TRANSACTION = 'src/core/transaction/transaction.ts'
-const WAITS = 'this.onPrimary && record.mustWait'
+const TRANSACTION = 'src/modes/commits/tracked-step.ts'
+const WAITS = 'transaction.onPrimary && commit.mustWait'
 
 function mutant(name: string, breaks: string, ...edits: Edit[]): Mutant {
   return { name: `commit-wait-${name}`, breaks, edits, focus: { commitWait: true } }
@@ -46,9 +46,9 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
     replace: `${WAITS} && !effect.isUndone`,
   }),
   mutant('skips-errors', 'the error of a single write is not held, although the write may be committed', {
-    file: 'src/core/write/writes.ts',
-    find: 'await held',
-    replace: '',
+    file: 'src/modes/commits/tracked-write.ts',
+    find: 'if (hasFailed) return this.#held',
+    replace: 'if (hasFailed) return undefined',
   }),
   mutant('skips-unreachable-replicas', 'a writer does not wait for a replica that it cannot reach', {
     file: 'src/modes/commit-wait/awaited-replicas.ts',

@@ -20,14 +20,14 @@ export const SHARED_WRITE_MUTANTS: readonly Mutant[] = [
   mutant(
     'commit-shares-nothing',
     'a call inside a transaction has no effect at its commit',
-    'src/core/transaction/transaction.ts',
-    'mayHavePublished(step.statement, effect, answer)',
+    'src/modes/commits/tracked-step.ts',
+    'mayHavePublished(statement, effect, answer)',
     'false',
   ),
   mutant(
     'commit-does-not-await-share',
     'a commit resolves before its writes are shared',
-    'src/core/transaction/transaction.ts',
+    'src/modes/commits/tracked-step.ts',
     'await sharing',
     ';',
   ),

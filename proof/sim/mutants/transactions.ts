@@ -1,14 +1,14 @@
 /** Mutants of the order of events in a transaction. */
 import type { Mutant } from './mutant.ts'
 
-const TRANSACTION = 'src/core/transaction/transaction.ts'
+const TRANSACTION = 'src/modes/commits/tracked-step.ts'
 const STARTER = 'src/core/transaction/transaction-starter.ts'
 
 export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'commit-not-entered',
     breaks: 'the sessions of a transaction do not get the position of its commit',
-    edits: [{ file: TRANSACTION, find: 'await this.#enter(position, sentAt, !isUndone)', replace: ';' }],
+    edits: [{ file: TRANSACTION, find: 'await this.#enter(position, !isUndone)', replace: ';' }],
   },
   {
     name: 'commit-not-held-back',
@@ -16,8 +16,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: TRANSACTION,
-        find: 'acknowledged(authors, position, policy, signal,',
-        replace: 'acknowledged(authors, position, undefined, signal,',
+        find: 'acknowledged(writers, position, commit.policy, signal,',
+        replace: 'acknowledged(writers, position, undefined, signal,',
       },
     ],
     focus: { world: { quorums: true } },

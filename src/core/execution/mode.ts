@@ -16,6 +16,9 @@ import type { ReadTracker } from '../read/read-tracker.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { Requester } from '../walk/requester.ts'
+import type { CommitTracker } from '../write/commit-tracker.ts'
+import type { Consequences } from '../write/consequences.ts'
+import type { WriteOptions } from '../write/write-options.ts'
 import type { Lease } from './engine.ts'
 
 /** What a request is about to do. An `eventual-read` has opted out of every guarantee. */
@@ -36,6 +39,8 @@ export interface Mode {
 
   /** `undefined`: the read depends on no earlier statement, and no later one depends on it. */
   trackRead?(read: ModeRead): ReadTracker | undefined
+  /** For a single statement on the primary. `undefined`: nobody needs its position, or waits for it. */
+  trackCommit?<R>(options: WriteOptions<R>, consequences: Consequences): CommitTracker<R> | undefined
 
   /** The fence of a read that goes to the primary without a ladder. Computing it may report a lost write. Default: none. */
   fenceOnPrimary?(signal: AbortSignal | undefined): Fence | Promise<Fence>
@@ -54,6 +59,10 @@ export interface Mode {
   readonly isQuiet?: boolean
   /** Whether even a read-only transaction runs on the primary. Default false. */
   readonly isPrimaryOnly?: boolean
+  /** Whether each read must find out how new its rows are. Default false. */
+  readonly boundsEveryRead?: boolean
+  /** See `ReadTracker.dropsFloorOnSilence`. Default false. */
+  readonly dropsFloorOnSilence?: boolean
   readonly session?: Session
 }
 

@@ -1,33 +1,31 @@
 /** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
 
-import { fenceOf } from '../../modes/sessions/fences/fence-of.ts'
-import { optInOf } from '../../modes/sessions/session/request-needs.ts'
-import type { Session } from '../../modes/sessions/session/session.ts'
 import { publish } from '../events/events.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
-import { isTokenless } from '../position/guarantee.ts'
-import type { ReadFacts } from '../read/read-needs.ts'
 import { needsWithoutSession } from '../read/read-needs.ts'
-import { noteRead } from '../read/read-on-primary.ts'
-import { type Fence, NO_FENCE, opens } from '../routing/fence.ts'
+import { noteRead, type PrimaryRead } from '../read/read-on-primary.ts'
+import { NO_FENCE } from '../routing/fence.ts'
 import type { Step } from './transaction-steps.ts'
+import type { StepTracker } from './transaction-tracker.ts'
 
 /** With these reasons a replica should have served. The others are no fallbacks, so no alert counts them. */
 const FALLBACK_OF: Partial<Record<PrimaryReason, FallbackReason>> = { behind: 'behind', 'replica-failed': 'no-replica' }
 
-export class TransactionReads<L extends Lease> {
-  readonly #context: ExecutionContext<L, EngineNode<L>>
+type Context = Pick<ExecutionContext<Lease, EngineNode>, 'clock' | 'cluster'>
+
+export class TransactionReads {
+  readonly #context: Context
   readonly #node: Node
   /** How the ladder has chosen the node. `undefined`: the transaction needed the primary. */
   #routed: Outcome | undefined
   readonly #routedAt: number
   #reason: PrimaryReason | undefined
 
-  constructor(context: ExecutionContext<L, EngineNode<L>>, node: Node, routed: Outcome | undefined) {
+  constructor(context: Context, node: Node, routed: Outcome | undefined) {
     this.#context = context
     this.#node = node
     this.#routed = routed
@@ -44,27 +42,13 @@ export class TransactionReads<L extends Lease> {
     return this.#routed === undefined ? (step.reason ?? this.#reason ?? 'transaction') : this.#routed.reason
   }
 
-  /** Whether the replica may lack a write that the session has made since the transaction began, on another connection. */
-  lacksWritesOf(session: Session | undefined, read?: ReadFacts): boolean {
-    const routed = this.#routed?.guarantee
-    if (session === undefined || routed === 'eventual') return false
-
-    // The session may have become `latest` since the transaction began.
-    if (isTokenless(session.needsOf(optInOf(read)).guarantee)) return routed !== undefined && !isTokenless(routed)
-    return !opens(fenceOf(session.causal.here, 'read-your-writes', this.#context.cluster), this.#node)
-  }
-
   /** To be called when a statement has succeeded. Returns the outcome of a read of the application. */
-  count(step: Step): Outcome | undefined {
+  count(step: Step, tracker: StepTracker | undefined): Outcome | undefined {
     const { statement, isOwn } = step
     if (statement.kind === 'begin') this.#reason ??= step.reason
     if (statement.kind !== 'read' || isOwn) return undefined
 
-    const routed = this.#routed
-    // The session may have learned of a write in another region since the transaction began.
-    const isOutdated =
-      routed?.reason !== undefined && routed.guarantee !== 'eventual' && step.session?.causal.lacksAbroad === true
-    return routed === undefined || isOutdated ? this.#countOnPrimary(step) : this.#countRouted(step, routed)
+    return tracker?.countRead() ?? this.#countRead(step)
   }
 
   /** For single reads that share the ladder's choice: each is a transaction of its own, whose end calls {@link clear}. */
@@ -78,34 +62,32 @@ export class TransactionReads<L extends Lease> {
     this.#reason = undefined
   }
 
-  #countRouted({ session }: Step, routed: Outcome): Outcome {
-    const { clock, cluster } = this.#context
+  /** The outcome of the next read on the node that the ladder has chosen, given the present {@link outcome}. */
+  nextOutcome(routed: Outcome): Outcome {
     const { stalenessMs, reason } = routed
     // The snapshot may be as old as the transaction.
-    const ageMs = reason === undefined ? clock.now() - this.#routedAt : 0
-    const outcome = { ...routed, stalenessMs: stalenessMs === undefined ? undefined : stalenessMs + ageMs }
+    const ageMs = reason === undefined ? this.#context.clock.now() - this.#routedAt : 0
 
     // Only the first read reports the wait for the node.
     const reportsWait = routed.wait !== undefined || routed.waitedMs + routed.reroutes > 0
     if (reportsWait) this.#routed = { ...routed, wait: undefined, waitedMs: 0, reroutes: 0 }
 
-    if (session !== undefined) session.lastOutcome = outcome
-    if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
-    return outcome
+    return { ...routed, stalenessMs: stalenessMs === undefined ? undefined : stalenessMs + ageMs }
   }
 
-  /**
-   * The servers are not asked what a failover has kept, since the transaction may hold locks. So a write whose fate is
-   * not known counts as possibly lost. The session keeps its position, and its next read outside a transaction settles it.
-   */
-  #countOnPrimary({ session, guarantee, reason = this.#reason ?? 'transaction' }: Step): Outcome {
-    const { cluster } = this.#context
-    const own = session && fenceOf(session.causal.here, session.guarantee, cluster)
-    const plain: Fence = session?.causal.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
-    const fence = own?.kind === 'possibly-lost' ? own : plain
+  /** Describes a read of a transaction that needed the primary. */
+  primaryReadOf({ guarantee, reason = this.#reason ?? 'transaction' }: Step): PrimaryRead {
+    const needs = needsWithoutSession('eventual', { guarantee })
+    const fallback = FALLBACK_OF[reason]
+    return { session: undefined, node: this.#node, fence: NO_FENCE, doubts: 0, fallback, reroutes: 0, reason, needs }
+  }
 
-    const needs = session?.needsOf({ guarantee }) ?? needsWithoutSession('eventual', { guarantee })
-    const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason, needs }
-    return noteRead(read, undefined, cluster)
+  #countRead(step: Step): Outcome {
+    const { cluster } = this.#context
+    if (this.#routed === undefined) return noteRead(this.primaryReadOf(step), undefined, cluster)
+
+    const outcome = this.nextOutcome(this.#routed)
+    publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+    return outcome
   }
 }

@@ -1,12 +1,11 @@
 /** What a `Transaction` is made from: its connection, and how the ladder has routed it. */
 
-import type { Bookmark } from '../../modes/order/bookmark.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import type { InFlight, Use } from '../execution/in-flight.ts'
 import { checkPrimary } from '../execution/node-errors.ts'
-import type { ScopeId } from '../position/scope-id.ts'
+import type { WantedRead } from '../read/read-request.ts'
 import { Reroute } from '../routing/reroute.ts'
 import type { TransactionLink } from './transaction-steps.ts'
 
@@ -18,13 +17,10 @@ export interface KeptLease<L extends Lease, K extends L> extends NodeLease<L> {
 /** Only a read-only transaction has a route. Any other needs the primary. */
 export interface TransactionRoute {
   readonly outcome: Outcome
-  /** The only scopes that the transaction reads. */
-  readonly scopes: readonly ScopeId[] | undefined
-  readonly bookmark: Bookmark | undefined
+  /** What the ladder was asked for. */
+  readonly read: WantedRead
   /** Whether the application has asked to keep its reads off the primary: see `replica-errors.ts`. */
   readonly isForReplicasOnly: boolean
-  /** Whether its reads must see what their HTTP request has seen elsewhere (`order/request-order.ts`). */
-  readonly isBoundToRequest: boolean
   /** See `RouteOptions.onMoved`. */
   readonly releaseSlot: (() => void) | undefined
 }

@@ -1,6 +1,5 @@
 /** Chooses the server for a transaction, and takes the connection that the `Transaction` keeps. */
 
-import { isBoundToRequest } from '../../modes/order/request-order.ts'
 import type { Served } from '../events/outcome.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
@@ -51,14 +50,13 @@ export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
     const attempt: ReadAttempt<L, KeptLease<L, K>> = async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
       // That is too late: the snapshot has been taken by then.
-      if (node.balanced && (fence.kind === 'at' || session?.guarantee === 'monotonic-reads')) {
+      if (node.balanced && (fence.kind === 'at' || mode.boundsEveryRead)) {
         lease.release()
         throw new Reroute('not-caught-up')
       }
 
       const connection = keepLease({ lease, node }, link, inFlight)
-      const isForFloor =
-        fence.floor === 'blocks' && node === context.cluster.primary && session?.causal.floors.leavesSilentPrimary
+      const isForFloor = fence.floor === 'blocks' && node === context.cluster.primary && mode.dropsFloorOnSilence
       return isForFloor ? confirmPrimary(connection, this.#parts, options.signal) : connection
     }
     let releaseSlot: (() => void) | undefined
@@ -68,10 +66,8 @@ export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
     const read = { mode, session, needs, options }
     return new Transaction(this.#parts, link, result, {
       outcome,
-      scopes: options.scopes,
-      bookmark: options.bookmark ?? session?.bookmark,
+      read,
       isForReplicasOnly: isForReplicasOnly({ on: options.on, ladder: ladderInUse(read, context) }),
-      isBoundToRequest: isBoundToRequest(read),
       releaseSlot,
     })
   }

@@ -1,11 +1,8 @@
 /** What an engine and a `Transaction` tell each other about a kept connection and its statements. */
 
-import type { Session as PublicSession } from '../../modes/sessions/session/public-session.ts'
-import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Lease } from '../execution/engine.ts'
-import type { Share } from '../fairness/pool-shares.ts'
 import type { TokenlessGuarantee } from '../position/guarantee.ts'
 import type { Position } from '../position/position.ts'
 import type { ScopeId } from '../position/scope-id.ts'
@@ -52,13 +49,11 @@ export function takesSnapshot({ kind, takesSnapshot }: StatementFacts): boolean 
   return takesSnapshot ?? (kind === 'read' || kind === 'unknown')
 }
 
-/** One statement on a kept connection, before it is sent. */
-export interface EngineStep {
+/** One statement on a kept connection, before it is sent. (The `Step` of a ladder is another type.) */
+export interface Step {
   readonly statement: StatementFacts
   /** Whether a replica could run it, because it writes nothing. */
   readonly standby: boolean
-  /** Its author. The statements of one transaction may have different ones. */
-  readonly session: PublicSession | undefined
   /** The only scopes that it writes. Default: it may write everything. */
   readonly scopes?: readonly ScopeId[] | undefined
   /** Overrides the session's and the database's write policy. `COMMITTED` also skips commit wait. */
@@ -77,21 +72,12 @@ export interface EngineStep {
   readonly isOwn?: boolean | undefined
   /** Whether another server could run it. Its connection is then cut if its replica falls silent. Default false. */
   readonly canMove?: boolean | undefined
-}
-
-/** With the facts that only the SQL engines supply. (The `Step` of a ladder is another type.) */
-export interface Step extends EngineStep {
-  readonly session: Session | undefined
-  /** Rows reach the caller before the answer is whole. */
+  /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
-  /** Set for a write that was pipelined. Its position says nothing about a later time. Default: now. */
+  /** @internal Set for a write that was pipelined. Its position says nothing about a later time. Default: now. */
   readonly sentAt?: number | undefined
-  /** Default: by `statement`, `standby` and `onlySets`. */
+  /** @internal Default: by `statement`, `standby` and `onlySets`. */
   readonly consequences?: Consequences
-  /** With the next field, see `OrderFacts`. */
-  readonly side?: 'primary' | 'replica' | undefined
-  readonly share?: Share | undefined
-  readonly showsReplicatedRows?: boolean | undefined
 }
 
 /** Tells the engine how to send a statement. It follows from the text: the server's answer may decide otherwise. */
@@ -124,7 +110,7 @@ export interface StepAnswer<R> {
   position(need: 'commit' | 'shown'): Promise<Position | undefined> | Position | undefined
 }
 
-/** A statement that has ended. Its sessions know what it did. */
+/** A statement that has ended. */
 export interface EngineStepOutcome<R> {
   readonly result: R | undefined
   /** The error for the caller. `undefined`: the statement has succeeded. */
@@ -141,8 +127,8 @@ export interface EngineStepOutcome<R> {
 }
 
 export interface StepOutcome<R> extends EngineStepOutcome<R> {
-  /** The sessions that took part in a transaction that has ended well with this statement. */
-  readonly authors: readonly Session[] | undefined
+  /** Whether a transaction has ended well with this statement. */
+  readonly isCommitted: boolean
   /** How long the server took to answer. 0 for a stream. */
   readonly durationMs: number
 }

@@ -1,8 +1,17 @@
-/** The result of a statement that was sent to the primary, also if the server's answer was lost. */
+/** How a statement is sent to the primary, and its result, also if the server's answer was lost. */
 
 import type { Lease } from '../execution/engine.ts'
 import type { OutcomeUnknownError } from '../execution/errors.ts'
 import type { Position } from '../position/position.ts'
+import type { WritePolicy } from '../routing/write-policy.ts'
+
+/** Tells the engine how to send a statement. */
+export interface WritePlan {
+  /** Whether to query the write's position after the commit, on the same connection. */
+  readonly capture: boolean
+  /** The write policy, for engines whose servers can delay a COMMIT until replicas have it. `undefined`: there is none. */
+  readonly policy: WritePolicy | undefined
+}
 
 /** The server's response to a statement, which may be incomplete. */
 export interface Sent<R> {

@@ -29,10 +29,10 @@ export interface SentCommit {
 /** The pause before a server that gave no position is asked again. Milliseconds. */
 const RETRY_MS = 50
 
-export class Commits<L extends Lease, N extends EngineNode<L>> {
-  readonly #context: ExecutionContext<L, N>
+export class Commits {
+  readonly #context: ExecutionContext<Lease, EngineNode>
 
-  constructor(context: ExecutionContext<L, N>) {
+  constructor(context: ExecutionContext<Lease, EngineNode>) {
     this.#context = context
   }
 

@@ -11,7 +11,12 @@ import type { ReadTracker } from '../../core/read/read-tracker.ts'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
 import type { Requester } from '../../core/walk/requester.ts'
+import type { CommitTracker } from '../../core/write/commit-tracker.ts'
+import type { Consequences } from '../../core/write/consequences.ts'
+import type { WriteOptions } from '../../core/write/write-options.ts'
 import type { CommitWaitFences } from '../commit-wait/commit-wait-fences.ts'
+import type { CommitParts } from '../commits/commit-parts.ts'
+import { TrackedWrite } from '../commits/tracked-write.ts'
 import { checkArrived } from '../regions/primary-replaced.ts'
 import type { Fences } from './fences/fences.ts'
 import { latestWithOwn } from './fences/latest-with-own.ts'
@@ -23,6 +28,7 @@ export type Trackers = Required<Pick<Mode, 'trackRead'>>
 
 export interface SessionModeParts {
   readonly trackers: Trackers
+  readonly commitParts: CommitParts
   readonly context: ExecutionContext<Lease, EngineNode>
   readonly sessionGate: SessionGate
   readonly fences: Fences
@@ -55,6 +61,14 @@ export class SessionMode implements Mode {
     return this.session.quiet
   }
 
+  get boundsEveryRead(): boolean {
+    return this.session.guarantee === 'monotonic-reads'
+  }
+
+  get dropsFloorOnSilence(): boolean {
+    return this.session.causal.floors.leavesSilentPrimary
+  }
+
   isReady(purpose: Purpose): boolean {
     return this.#parts.sessionGate.isReady(this.session, purpose)
   }
@@ -85,6 +99,10 @@ export class SessionMode implements Mode {
 
   trackRead(read: WantedRead): ReadTracker | undefined {
     return this.#parts.trackers.trackRead(read)
+  }
+
+  trackCommit<R>(options: WriteOptions<R>, consequences: Consequences): CommitTracker<R> {
+    return new TrackedWrite(this.#parts.commitParts, { mode: this, session: this.session, options, consequences })
   }
 
   fenceOnPrimary(signal: AbortSignal | undefined): Fence | Promise<Fence> {

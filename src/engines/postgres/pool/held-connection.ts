@@ -381,7 +381,10 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   protected override ended(classified: Classified, outcome: StepOutcome<unknown>): void {
-    if (outcome.authors !== undefined) this.#statements.preparedTransactions.note(classified.statement, outcome.authors)
+    if (outcome.isCommitted && classified.statement.prepared !== undefined) {
+      const { preparedTransactions, executor } = this.#statements
+      preparedTransactions.note(classified.statement, executor.modes.transactions.authorsOf(this.transaction))
+    }
     super.ended(classified, outcome)
   }
 

@@ -208,7 +208,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Puts rows into the session cache (the user's own recent values) if a transaction is open, and commits. */
   keepWhenCommitted(session: Session, key: string, value: KeptValue): void {
-    if (this.inTransaction) this.#connection.transaction.putWhenCommitted(session, key, value)
+    if (this.inTransaction)
+      this.statements.executor.modes.transactions.putWhenCommitted(this.#connection.transaction, session, key, value)
   }
 
   /** Takes a connection, and enters the state for it. `plain`: the transaction that begins there, if it lacks READ ONLY. */

@@ -31,7 +31,7 @@ export class ClientBookmarks<T extends SqlTypes> {
     const bookmark = session?.bookmark ?? this.#bookmark ?? new Bookmark()
     if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
     this.#bookmark = bookmark
-    if (connection !== undefined) connection.transaction.bookmark = bookmark
+    connection?.setBookmark(bookmark)
     return { ...options, bookmark }
   }
 

@@ -9,7 +9,9 @@
 
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
 import type { Transaction } from '../../../core/transaction/transaction.ts'
-import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../../core/transaction/transaction-steps.ts'
+import type { StepAnswer, StepOutcome, StepPlan } from '../../../core/transaction/transaction-steps.ts'
+import type { SessionStep } from '../../../modes/commits/session-step.ts'
+import type { Bookmark } from '../../../modes/order/bookmark.ts'
 import type { Scope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { StatementOptions } from '../options/query-options.ts'
@@ -155,7 +157,22 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     if (!this.#standsIn) return
     this.#standsIn = false
     this.transaction.reads.clear()
-    this.transaction.bookmark = undefined
+    this.setBookmark(undefined)
+  }
+
+  /** See `TrackedTransactions.setBookmark`. */
+  setBookmark(bookmark: Bookmark | undefined): void {
+    this.#statements.executor.modes.transactions.setBookmark(this.transaction, bookmark)
+  }
+
+  /** See `TrackedTransactions.waitForOtherRegions`. */
+  waitForOtherRegions(classified: T['classified'], scope: Scope, signal?: AbortSignal): Promise<void> | undefined {
+    return this.#statements.executor.modes.transactions.waitForOtherRegions(
+      this.transaction,
+      classified,
+      sessionOf(scope),
+      signal,
+    )
   }
 
   /** Whether the connection must not be used again. */
@@ -372,7 +389,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   }
 
   /** Notes what the statement means for this connection, and describes it to the core. Throws if a replica cannot run it. */
-  #stepOf(sent: ClientStatement<T>, text: string | undefined, canMove: boolean): Step {
+  #stepOf(sent: ClientStatement<T>, text: string | undefined, canMove: boolean): SessionStep {
     const { classified, scope, options, isOwn } = sent
     const { statement } = classified
 

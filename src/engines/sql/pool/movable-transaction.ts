@@ -84,7 +84,7 @@ export class MovableTransaction<T extends SqlTypes> {
     if (!this.#replica.takes(statement.classified) || effect === 'needs-primary') return true
     if (this.#plain?.isDeferred && (!this.#replica.isPortable(statement) || this.#plain.needsPrimaryFor(statement))) return true
     if (this.#startTime.needsPrimaryFor(statement.classified) && !this.#staysByChoice(statement)) return true
-    if (effect === 'pins') return this.#replica.transaction.needsLatest
+    if (effect === 'pins') return this.#replica.transaction.latest !== undefined
     return effect !== 'none' && this.#carried.length >= MAX_CARRIED
   }
 

@@ -4,8 +4,10 @@
  * One commit gives its position to every session that took part. So a write in a session's transaction is that session's, even
  * if `db.background.run()` has sent it. The list and the statement log show it as such, and a warning gives the remedy.
  */
+
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import type { Step, StepOutcome } from '../../../core/transaction/transaction-steps.ts'
+import type { StepOutcome } from '../../../core/transaction/transaction-steps.ts'
+import type { SessionStep } from '../../../modes/commits/session-step.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { originOf } from '../options/logged-options.ts'
 import type { StatementOptions } from '../options/query-options.ts'
@@ -61,7 +63,7 @@ export class TransactionWrites {
   }
 
   /** To be called when a statement has ended, in the async context of its caller. */
-  note(sent: Sent, step: Step, text: string | undefined, { error, isOpen, authors }: StepOutcome<unknown>): void {
+  note(sent: Sent, step: SessionStep, text: string | undefined, { error, isOpen, isCommitted }: StepOutcome<unknown>): void {
     const { session, statement } = step
     if (!this.#isInForeground && session !== undefined && this.#list.isUsers(session)) {
       this.#session ??= session
@@ -73,7 +75,7 @@ export class TransactionWrites {
     if (this.#backgroundText !== undefined && this.#isInForeground) this.#warn(this.#backgroundText)
 
     const isChained = isOpen && statement.kind === 'end' && error === undefined
-    if (!isOpen) this.#end(authors !== undefined)
+    if (!isOpen) this.#end(isCommitted)
     else if (isChained) this.#end(statement.commits && !this.#hasFailed)
     this.#hasFailed = error !== undefined && this.#connection.hasFailed
   }

@@ -3,6 +3,7 @@ import { aheadOfPrimary, clockDiffers } from '../../../../core/read/same-answer.
 import { Reroute } from '../../../../core/routing/reroute.ts'
 import { clockCheckFor, mayBeAhead } from '../../../../core/transaction/same-answer.ts'
 import { takesSnapshot } from '../../../../core/transaction/transaction-steps.ts'
+import type { TrackedTransactions } from '../../../../modes/commits/tracked-transactions.ts'
 import { isStream } from '../../send/pending-statement.ts'
 import { primaryReasonOf } from '../../send/primary-reason-of.ts'
 import type { SqlClassified } from '../../statement/classified.ts'
@@ -40,6 +41,10 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     this.#client = client
     this.#replica = replica
     this.#plain = plain
+  }
+
+  get #tracked(): TrackedTransactions {
+    return this.#client.statements.executor.modes.transactions
   }
 
   get outlivesConnection(): boolean {
@@ -130,10 +135,10 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     if (mayMoveForRead && streams && this.#mayBeAhead) return this.reroute(statement, aheadOfPrimary(), { hadFailed }).catch(stay)
 
     const clockCheck = classified.usesClock ? clockCheckFor(transaction, this.#client.statements.executor.context) : undefined
-    const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope), options)
+    const lacksOwn = mayMoveForRead && this.#tracked.lacksWritesOf(transaction, sessionOf(scope), options)
     const catchingUp = lacksOwn
       ? undefined
-      : transaction.waitForLatest(classified.statement, canMove, options.signal, sessionOf(scope))
+      : transaction.latest?.wait(classified.statement, canMove, options.signal, sessionOf(scope)?.family.requester)
     options.logEntry?.timeWait(catchingUp)
     const isBehind = lacksOwn || (await catchingUp) === false
     if (isBehind) return this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(abort)
@@ -142,7 +147,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     if (mayMoveForRead && hasOtherTime) return this.reroute(statement, clockDiffers(), { hadFailed }).catch(stay)
 
     // The order of a request's reads is no reason to fail if the primary cannot be reached.
-    const goesBack = mayMoveForRead && transaction.isBehindRequest(sessionOf(scope))
+    const goesBack = mayMoveForRead && this.#tracked.isBehindRequest(transaction, sessionOf(scope))
     return goesBack ? this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(stay) : undefined
   }
 
@@ -241,7 +246,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
       throw error
     }
 
-    primary.transaction.continueFrom(this.#replica.transaction)
+    this.#tracked.noteMove(this.#replica.transaction, primary.transaction)
     await client.moveTo(primary, this.#plain)
     await this.#replica.leave()
 

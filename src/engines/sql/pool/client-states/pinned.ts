@@ -1,6 +1,6 @@
 import { untilAborted } from '../../../../core/time/until-aborted.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'
-import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
+import type { ClientStatement, SqlHeldConnection } from '../held-connection.ts'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
 
 /**
@@ -30,7 +30,7 @@ export class Pinned<T extends SqlTypes> implements ClientState<T> {
 
   prepareStream(statement: StreamStatement<T>): Promise<void> | undefined {
     const { classified, scope } = statement()
-    return this.#connection.transaction.waitForOtherRegions(classified, sessionOf(scope))
+    return this.#connection.waitForOtherRegions(classified, scope)
   }
 }
 
@@ -56,7 +56,7 @@ export function waitForOtherRegions<T extends SqlTypes>(
   if (client.statements.executor.context.regions === undefined || isSingleRead(statement, connection)) return undefined
 
   const { classified, scope, options } = statement
-  const arriving = connection.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal)
+  const arriving = connection.waitForOtherRegions(classified, scope, options.signal)
   return arriving && client.queue.waitFor(wait => untilAborted(arriving, options.signal ?? wait))
 }
 

@@ -64,7 +64,7 @@ class Provisional<T extends SqlTypes> implements ClientState<T> {
     if (this.#plain?.isDeferred) this.#connection.pin()
 
     const { classified, scope } = statement()
-    await this.#connection.transaction.waitForOtherRegions(classified, sessionOf(scope))
+    await this.#connection.waitForOtherRegions(classified, scope)
     notePlainStatement(this.#client, this.#plain, statement())
   }
 

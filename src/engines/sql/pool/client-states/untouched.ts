@@ -1,7 +1,7 @@
 import { FailoverRetry } from '../../../../core/execution/failover-retry.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import { ClientRetry, primaryNeedOf } from '../client-retry.ts'
-import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
+import type { ClientStatement, SqlHeldConnection } from '../held-connection.ts'
 import type { PlainTransaction } from '../plain-transaction.ts'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
 import { finishStatement } from './finish-statement.ts'
@@ -60,7 +60,7 @@ export class Untouched<T extends SqlTypes> implements ClientState<T> {
     const { scope } = statement()
 
     if (!this.#keepIfLooksBack(statement())) await this.#replaceIfLost(statement(), () => client.holdConnection(scope))
-    await client.heldConnection?.transaction.waitForOtherRegions(statement().classified, sessionOf(scope))
+    await client.heldConnection?.waitForOtherRegions(statement().classified, scope)
   }
 
   keepConnection(error?: unknown): void {

@@ -13,11 +13,11 @@
  *   callback may outlast the session's next write, such as a retry.
  */
 
-import { keepWritten, type OwnValuesContext } from '../../modes/caches/own-values.ts'
-import type { Author, KeptValue, KeptWrite } from '../../modes/caches/session-cache.ts'
-import type { PutHolder } from '../../modes/sessions/session/put-origins.ts'
-import type { Session } from '../../modes/sessions/session/session.ts'
-import { Position } from '../position/position.ts'
+import { Position } from '../../core/position/position.ts'
+import type { PutHolder } from '../sessions/session/put-origins.ts'
+import type { Session } from '../sessions/session/session.ts'
+import { keepWritten, type OwnValuesContext } from './own-values.ts'
+import type { Author, KeptValue, KeptWrite } from './session-cache.ts'
 
 /** What a statement has done to its transaction. */
 type Progress = 'wrote' | 'undone' | 'committed'

@@ -1,8 +1,14 @@
-/** What the author of an engine sees of a transaction. `transaction.ts` implements it. */
+/** What the author of an engine sees of a transaction. `core/transaction/transaction.ts` implements it. */
 
-import type { Lease } from '../execution/engine.ts'
-import type { Node } from '../node/node.ts'
-import type { EngineStep, EngineStepOutcome, StepAnswer, StepPlan } from './transaction-steps.ts'
+import type { Lease } from '../core/execution/engine.ts'
+import type { Node } from '../core/node/node.ts'
+import type { EngineStepOutcome, Step, StepAnswer, StepPlan } from '../core/transaction/transaction-steps.ts'
+import type { Session } from '../modes/sessions/session/public-session.ts'
+
+export interface EngineStep extends Step {
+  /** The statement's author. The statements of one transaction may have different ones. */
+  readonly session: Session | undefined
+}
 
 /** A kept connection and its transactions. `Executor.begin` makes one. Send one statement at a time, and call `release`. */
 export interface Transaction<L extends Lease, K extends L = L> {

@@ -1,0 +1,239 @@
+/**
+ * Follows one statement on a kept connection for sessions, commit wait or a write policy.
+ *
+ * **The problem.** A transaction's writes have no position until it commits, and its statements may belong to several sessions.
+ *
+ * **Example.** Ann sends BEGIN, INSERT and COMMIT. A position from after the INSERT would lie before the commit record, so a
+ * replica could reach it and not show the row. So her session is given the position from after the COMMIT.
+ *
+ * 1. Before a statement, its session joins the transaction. On the primary, the session's tokens say from now on that
+ *    a write may be in flight.
+ * 2. If no transaction is open after the answer, the position is taken on the same connection.
+ * 3. Every session that took part gets the position. Without one, as after a lost answer, they all become uncertain.
+ * 4. The caller waits for commit wait and for the write policy. After a success, it may release the connection first.
+ *    Commit wait also holds a ROLLBACK after writes, and an error outside a transaction: they may reveal other users' rows.
+ */
+
+import type { Outcome } from '../../core/events/outcome.ts'
+import type { Position } from '../../core/position/position.ts'
+import { noteLackingRead } from '../../core/read/read-on-primary.ts'
+import type { StatementFacts, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.ts'
+import type { SentStep, StepEffect, StepTracker } from '../../core/transaction/transaction-tracker.ts'
+import type { Bookmark, Seen } from '../order/bookmark.ts'
+import { orderBookmarkOf, requestSourceOf } from '../order/request-order.ts'
+import type { LastWrite } from '../sessions/session/last-write.ts'
+import { countSessionRead } from './count-session-read.ts'
+import type { KeptConnection } from './kept-connection.ts'
+import { type SessionStep, showsData } from './session-step.ts'
+
+type Acknowledge = StepOutcome<unknown>['acknowledge']
+
+export class TrackedStep implements StepTracker {
+  readonly plan: StepPlan
+  readonly #connection: KeptConnection
+  readonly #sent: SentStep
+  readonly #step: SessionStep
+  /** The caller's bookmark, and what the caller had seen when the statement was sent. */
+  readonly #bookmark: Bookmark | undefined
+  readonly #seen: Seen | undefined
+
+  constructor(connection: KeptConnection, sent: SentStep) {
+    const { transaction, commit } = connection
+    const step: SessionStep = sent.step
+    this.#connection = connection
+    this.#sent = sent
+    this.#step = step
+
+    this.#join()
+    this.#bookmark = step.session?.bookmark ?? connection.bookmark
+    this.#seen = this.#bookmark?.seen
+    this.plan = {
+      asks: (sent.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
+      policy: sent.expectsEnd && transaction.record.mayHaveWritten && transaction.isOpen ? commit.policy : undefined,
+    }
+  }
+
+  follow<T>(answer: Promise<T>): Promise<T> {
+    const { parts, source } = this.#connection
+    const noted = parts.callers.stream(this.#requestBookmark(), requestSourceOf(source), answer)
+    return parts.callers.stream(this.#bookmark, source, noted)
+  }
+
+  /** Until the position has come, the sessions read from the primary. */
+  streamEnded(): void {
+    const { transaction, open } = this.#connection
+    if (!transaction.isOpen && this.#needsEndPosition) open.doubt(transaction.lease.writes)
+  }
+
+  async afterAnswer(answer: StepAnswer<unknown>, effect: StepEffect): Promise<Acknowledge> {
+    const connection = this.#connection
+    const { transaction, commit, open, parts } = connection
+    const { statement, session } = this.#step
+    const { isOpen, isUndone, hasRows } = effect
+    this.#stageRows(answer)
+
+    // 2. Take the position, also after a ROLLBACK.
+    const isLostRollback = answer.isLost && statement.kind === 'end' && !statement.commits
+    const recordsEnd = !isOpen && !isLostRollback && this.#needsEndPosition
+    const boundsRead = answer.error === undefined && needsBound(this.#step, hasRows)
+    const need = boundsRead || isUndone ? 'shown' : 'commit'
+    const position = recordsEnd || boundsRead ? await answer.position(need) : undefined
+    const endPosition = recordsEnd ? position : undefined
+
+    // Commit wait starts now, so that it runs while the token store writes.
+    if (recordsEnd || showsData(statement) || hasRows) this.#noteSeen(endPosition)
+    const held = this.#startCommitWait(effect, recordsEnd, endPosition)
+
+    // 3. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
+    open.noteAnswer(this.#sent, session, effect)
+    const putStaged = isUndone || !isOpen ? commit.takeStaged() : undefined
+    const isCommitted = !isUndone && !isOpen
+    const writers = transaction.record.getsPolicy ? commit.sessions : []
+    const sharing = open.share(isOpen, mayHavePublished(statement, effect, answer))
+    if (recordsEnd) await this.#enter(position, !isUndone)
+    else if (isCommitted && transaction.record.mayHaveWritten) transaction.node.load.noteCommit(parts.context.clock.now())
+    putStaged?.(isUndone ? undefined : endPosition)
+    if (!isOpen) open.puts?.close(endPosition)
+
+    if (isOpen) this.#noteUnknownPositions(answer, isUndone)
+    if (boundsRead) this.#boundRead(position)
+    if (!isOpen) connection.noteEnd()
+
+    // 4. An error is held here. After a success the caller waits, and can release the connection first.
+    if (sharing !== undefined && !answer.isLost) await sharing
+    if (held !== undefined && answer.error !== undefined) await held
+    if (recordsEnd && isCommitted) return signal => parts.commits.acknowledged(writers, position, commit.policy, signal, held)
+    return held && (async () => void (await held))
+  }
+
+  countRead(): Outcome | undefined {
+    const { transaction, parts } = this.#connection
+    const { session } = this.#step
+    return session && countSessionRead(session, this.#step, transaction.reads, parts.context.cluster)
+  }
+
+  /** Step 1. */
+  #join(): void {
+    const { transaction, commit, open, parts } = this.#connection
+    const { statement, session, writePolicy } = this.#step
+    const { isOpen, onPrimary, node } = transaction
+    commit.add(session, this.#sent.consequences, writePolicy)
+
+    const isOpenOnPrimary = onPrimary && (isOpen || statement.transactionAfter === 'open')
+    // A plain transaction on a replica may move, and then commit a token that was taken here.
+    const beginsOnReplica = !onPrimary && !isOpen && statement.kind === 'begin'
+    if (isOpenOnPrimary || beginsOnReplica) open.holdOpen()
+
+    if (session === undefined || !showsData(statement)) return
+    // The age of a transaction's snapshot is not known.
+    session.served.readFrom(undefined)
+    const lacksAbroad = onPrimary && session.causal.lacksAbroad
+    if (lacksAbroad && statement.kind !== 'read') noteLackingRead(session, node, parts.context.cluster)
+  }
+
+  /**
+   * Whether the position at the transaction's end matters to a session or to a wait. It does after a ROLLBACK, too. The writes
+   * have met other users' rows, and the caller may have given up because of these rows.
+   */
+  get #needsEndPosition(): boolean {
+    const { transaction, commit } = this.#connection
+    const isWanted = commit.sessions.length > 0 || commit.policy !== undefined || commit.mustWait
+    return transaction.onPrimary && transaction.record.mayHaveWritten && isWanted
+  }
+
+  /** Stages the rows of a write for the session cache. A stream's rows have gone to the application instead. */
+  #stageRows({ rows, error }: StepAnswer<unknown>): void {
+    const { cache, session, standby } = this.#step
+    const isCached = cache !== undefined && session !== undefined && !standby && !this.#sent.isDelivered
+    if (isCached && error === undefined) this.#connection.putWhenCommitted(session, cache, rows && { rows })
+  }
+
+  /** Returns a promise if commit wait holds the statement's answer. */
+  #startCommitWait(effect: StepEffect, recordsEnd: boolean, position: Position | undefined): Promise<LastWrite> | undefined {
+    const { transaction, commit, parts } = this.#connection
+    const mustWait = transaction.onPrimary && commit.mustWait
+    if (!mustWait) return undefined
+
+    // An open transaction has locks. So commit wait holds a statement there only if it may have committed.
+    const mayCommit = this.#step.mayCommit ?? mayHaveCommitted(this.#step.statement, false)
+    if (effect.isOpen && !mayCommit) return undefined
+
+    const held = parts.commitWait?.hold(position, recordsEnd ? commit.sessions : [])
+    this.#connection.noteHeld(held)
+    return held
+  }
+
+  /** Gives the position of the commit to every session that took part in the transaction. */
+  #enter(position: Position | undefined, acknowledged: boolean): Promise<unknown> | undefined {
+    const { transaction, commit, parts } = this.#connection
+    const { sessions } = commit
+    const { scopes } = transaction.record
+    const sent = { node: transaction.node, sentAt: this.#sent.sentAt, timeline: transaction.lease.writes, acknowledged }
+    if (sessions.length <= 1) return parts.commits.entered(sessions[0], position, scopes, sent)
+    return Promise.all(sessions.map(session => parts.commits.entered(session, position, scopes, sent)))
+  }
+
+  /** Records what a statement has committed or revealed although a transaction is still open, so that no position is known. */
+  #noteUnknownPositions(answer: StepAnswer<unknown>, isUndone: boolean): void {
+    const { transaction, open } = this.#connection
+    const { statement, session } = this.#step
+    if (!transaction.record.mayHaveWritten) return
+
+    // COMMIT AND CHAIN has committed and begun the next transaction. A position query would take that one's snapshot.
+    if (mayHaveCommitted(statement, isUndone)) open.doubt(transaction.lease.writes)
+
+    // An error reveals rows, too: a duplicate key, for example. The caller may look for them before it rolls back.
+    // Unlike `Sent.isRefused`, this flag is set for every error that the server itself has sent.
+    if (!answer.isLost && answer.isRefused && transaction.onPrimary) session?.causal.sawUnbounded(undefined)
+  }
+
+  /** Keeps the session's later reads from returning older data than this statement has. */
+  #boundRead(position: Position | undefined): void {
+    const { session } = this.#step
+    if (session === undefined) return
+
+    if (position === undefined) session.causal.sawUnbounded(this.#connection.transaction.node.position.timeline)
+    else session.causal.saw(position)
+  }
+
+  /** The bookmark of the statement's HTTP request or read pool, if Tidemark has chosen this server. */
+  #requestBookmark(): Bookmark | undefined {
+    const { transaction, parts } = this.#connection
+    const { session, side, share, showsReplicatedRows, guarantee = session?.guarantee ?? 'eventual' } = this.#step
+    const scopes = transaction.route?.read.options.scopes
+    const reason = transaction.reads.reasonOf(this.#step)
+    return orderBookmarkOf(session, { side, share, showsReplicatedRows, guarantee, scopes, reason }, parts.callers)
+  }
+
+  #noteSeen(commit: Position | undefined): void {
+    const { parts, source, bookmark: ofReadOnly } = this.#connection
+    const ofRequest = this.#step.statement.kind === 'end' ? undefined : this.#requestBookmark()
+    if (ofRequest !== undefined) parts.callers.saw(ofRequest, requestSourceOf(source))
+
+    if (this.#bookmark === undefined) return
+    // A read-only transaction did not need the primary, even if the ladder has sent it there.
+    if (ofReadOnly !== undefined && commit === undefined) parts.callers.saw(this.#bookmark, source)
+    else parts.callers.sawPrimary(this.#bookmark, source, commit, this.#seen)
+  }
+}
+
+/**
+ * Whether to ask how new the data is that this statement has shown. Only sessions with monotonic reads need to know.
+ * Behind SHOW or LOCK, the position query would take the snapshot that the statement has not taken.
+ */
+function needsBound({ statement, session }: SessionStep, hasRows: boolean): boolean {
+  if (session?.guarantee !== 'monotonic-reads') return false
+  return statement.kind === 'session' ? hasRows : showsData(statement) && statement.takesSnapshot !== false
+}
+
+/** Whether a statement that leaves a transaction open may have committed an earlier one, as COMMIT AND CHAIN does. */
+function mayHaveCommitted({ kind, commits, transactionAfter, mayCommit }: StatementFacts, isUndone: boolean): boolean {
+  return mayCommit || (!isUndone && transactionAfter === 'open' && kind !== 'begin' && (kind !== 'end' || commits))
+}
+
+/** Whether others may see the transaction's writes after this statement. A text with several statements may fail after its COMMIT. */
+function mayHavePublished(statement: StatementFacts, { isOpen, isUndone }: StepEffect, { isLost }: StepAnswer<unknown>): boolean {
+  if (mayHaveCommitted(statement, isUndone)) return true
+  if (isOpen || !isUndone) return !isOpen
+  return statement.kind === 'end' ? isLost === true && statement.commits : statement.kind === 'unknown'
+}

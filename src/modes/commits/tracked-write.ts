@@ -1,0 +1,255 @@
+/**
+ * Follows a single statement on the primary for a session, commit wait or a write policy.
+ *
+ * 1. The engine *captures* the position after the commit, on the same connection. Writes share no position query, which would
+ *    need another round trip. Nothing is captured unless a session or a wait needs the position.
+ * 2. The session gets the position. Without a position the session becomes uncertain: Tidemark never guesses.
+ * 3. After the connection's release, the caller waits for the token store, for commit wait and for the write policy.
+ *
+ * **Example.** Ann's UPDATE commits, and the position query answers LSN 500. Her next read needs a server at 500. If the
+ * connection breaks before the answer, the commit is in doubt. Her next read then needs the primary's position.
+ *
+ * **Known limit.** A COMMIT may still run when its connection breaks. It can become visible after the read that settles the
+ * session. The user's other devices do not learn of that in-doubt commit.
+ */
+
+import { NoPrimaryError } from '../../core/execution/errors.ts'
+import { policyOf } from '../../core/execution/execution-context.ts'
+import type { Mode } from '../../core/execution/mode.ts'
+import { sourceOf } from '../../core/node/source.ts'
+import { Position } from '../../core/position/position.ts'
+import { isLater } from '../../core/position/timeline.ts'
+import type { ReadNeeds } from '../../core/read/read-needs.ts'
+import { needsPosition, noteRead } from '../../core/read/read-on-primary.ts'
+import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
+import { COMMITTED, type WritePolicy } from '../../core/routing/write-policy.ts'
+import { untilAborted } from '../../core/time/until-aborted.ts'
+import { primaryReasonFor } from '../../core/walk/outcome-of.ts'
+import type { CommitTracker, WriteAttempt } from '../../core/write/commit-tracker.ts'
+import type { Consequences } from '../../core/write/consequences.ts'
+import { refuseRead } from '../../core/write/refuse-read.ts'
+import type { Sent, WritePlan } from '../../core/write/sent.ts'
+import type { WriteOptions } from '../../core/write/write-options.ts'
+import { keepWritten } from '../caches/own-values.ts'
+import type { KeptWrite } from '../caches/session-cache.ts'
+import { waitsWith } from '../commit-wait/commit-wait.ts'
+import type { Bookmark, Seen } from '../order/bookmark.ts'
+import { orderBookmarkOf } from '../order/request-order.ts'
+import type { LastWrite } from '../sessions/session/last-write.ts'
+import type { Session } from '../sessions/session/session.ts'
+import { type CommitParts, holdsEveryCommit } from './commit-parts.ts'
+
+/** `Mode.trackCommit` for the modes without a session. An option of the statement or of the database may call for a tracker. */
+export function trackWithoutSession(parts: CommitParts): NonNullable<Mode['trackCommit']> {
+  return function (this: Mode, options, consequences) {
+    const { writePolicy, bookmark, read } = options
+    const isTracked = writePolicy !== undefined || bookmark !== undefined || read?.side === 'replica' || holdsEveryCommit(parts)
+    return isTracked ? new TrackedWrite(parts, { mode: this, session: undefined, options, consequences }) : undefined
+  }
+}
+
+export interface TrackedStatement<R> {
+  readonly mode: Mode
+  readonly session: Session | undefined
+  readonly options: WriteOptions<R>
+  readonly consequences: Consequences
+}
+
+export class TrackedWrite<R> implements CommitTracker<R> {
+  readonly #parts: CommitParts
+  readonly #statement: TrackedStatement<R>
+  readonly #bookmark: Bookmark | undefined
+  /** Set only for a read. */
+  readonly #needs: ReadNeeds | undefined
+  readonly #policy: WritePolicy | undefined
+  /** Whether commit wait holds this statement, provided that the database has commit wait. */
+  readonly #wantsCommitWait: boolean
+  #held: Promise<LastWrite> | undefined
+
+  /** A read's fence, with the primary's timeline and the end of its WAL when the fence was computed. */
+  #fence: Fence = NO_FENCE
+  #timeline: string | undefined
+  #walEnd: bigint | undefined
+
+  /** The state just before the statement is sent. The answer says nothing about later changes of that state. */
+  #seen: Seen | undefined
+  #doubts = 0
+  #cacheWrite: KeptWrite | undefined
+  #isCaptured = false
+
+  constructor(parts: CommitParts, statement: TrackedStatement<R>) {
+    const { mode, session, options, consequences } = statement
+    const { read } = options
+    this.#parts = parts
+    this.#statement = statement
+    this.#bookmark = options.bookmark ?? session?.bookmark
+    this.#needs = read && (read.needs ?? mode.needs({ guarantee: read.guarantee }))
+
+    const ownPolicy = consequences.isHeld ? (options.writePolicy ?? session?.writePolicy) : COMMITTED
+    this.#policy = consequences.getsPolicy ? policyOf(ownPolicy, parts.context) : undefined
+    this.#wantsCommitWait = waitsWith(ownPolicy)
+  }
+
+  /** Computes a read's fence. A write has none, but looks for a newer primary if its session knows of one. */
+  prepare(): Promise<void> | undefined {
+    const { mode, options } = this.#statement
+    const { read, signal } = options
+    if (read === undefined) {
+      const finding = mode.findLaterPrimary?.()
+      return finding && untilAborted(finding, signal)
+    }
+
+    const fence = mode.fenceOnPrimary?.(signal) ?? NO_FENCE
+    if (fence instanceof Promise) return untilAborted(fence, signal).then(fence => this.#setFence(fence))
+    this.#setFence(fence)
+    return undefined
+  }
+
+  beforeSend(attempt: WriteAttempt): WritePlan | undefined {
+    if (!this.#isFenceCurrent) {
+      attempt.lease.release()
+      return undefined
+    }
+    this.#checkPrimary(attempt)
+
+    const { caches, cluster } = this.#parts.context
+    const { session, options } = this.#statement
+    const { own, read } = options
+    const cachesRows = own !== undefined && session !== undefined && read === undefined
+
+    this.#seen = this.#bookmark?.seen
+    this.#doubts = session?.causal.doubts ?? 0
+    this.#cacheWrite = cachesRows ? caches.begin(session.author, own.key, cluster.reached) : undefined
+
+    const waitsForReplicas = this.#policy !== undefined || (this.#wantsCommitWait && this.#parts.commitWait !== undefined)
+    this.#isCaptured = waitsForReplicas || this.#sessionNeedsPosition
+    return { capture: this.#isCaptured, policy: this.#policy }
+  }
+
+  follow<T>({ node, lease }: WriteAttempt, answer: Promise<T>): Promise<T> {
+    const { callers } = this.#parts
+    const source = sourceOf(node, lease)
+    const noted = callers.stream(this.#requestBookmark(), source, answer)
+    return this.#statement.options.isStream ? callers.stream(this.#bookmark, source, noted) : noted
+  }
+
+  afterAnswer(attempt: WriteAttempt, sent: Sent<R>): Promise<unknown> | undefined {
+    const { context, callers, commitWait } = this.#parts
+    const { session, options, consequences } = this.#statement
+    const { captured, error } = sent
+
+    if (this.#wantsCommitWait && options.read === undefined) context.onUnheldWrite?.()
+    if (this.#bookmark !== undefined) {
+      callers.sawPrimary(this.#bookmark, sourceOf(attempt.node, attempt.lease), captured, this.#seen)
+    }
+    if (this.#wantsCommitWait) this.#held = commitWait?.hold(captured, session && [session], consequences.isPrecaution)
+
+    if (error === undefined) this.#noteServed(attempt, captured)
+    return this.#recordCommit(attempt, sent)
+  }
+
+  acknowledge(sent: Sent<R>, hasFailed: boolean): Promise<unknown> | undefined {
+    const { session, options, consequences } = this.#statement
+    // The statement may have committed before it failed, or its error may reveal another user's row.
+    if (hasFailed) return this.#held
+    if (!consequences.recordsPosition) return undefined
+
+    const wroteNothing = !consequences.getsPolicy || sent.wroteNothing
+    const sessions = session === undefined || wroteNothing ? [] : [session]
+    const policy = wroteNothing ? undefined : this.#policy
+    const acknowledged = this.#parts.commits.acknowledged(sessions, sent.captured, policy, options.signal, this.#held)
+    if (acknowledged !== undefined) options.handler?.onHeld?.()
+    return acknowledged
+  }
+
+  #setFence(fence: Fence): void {
+    const { log, timeline } = this.#parts.context.cluster
+    this.#fence = fence
+    this.#timeline = timeline
+    this.#walEnd = log.newest
+  }
+
+  /** A read needs a new fence if the timeline has changed while it waited for its connection. */
+  get #isFenceCurrent(): boolean {
+    const { kind } = this.#fence
+    return kind === 'none' || kind === 'possibly-lost' || this.#timeline === this.#parts.context.cluster.timeline
+  }
+
+  /** Releases the connection and throws if its server may lack a write of the session. */
+  #checkPrimary({ lease }: WriteAttempt): void {
+    const { cluster } = this.#parts.context
+    const { mode, options } = this.#statement
+    const fence = this.#fence
+    if (options.on === undefined) mode.checkPrimary?.(lease)
+
+    // The session has written in a later timeline. So this server is not the primary any more, and lacks that write.
+    if (fence.kind === 'at' && isLater(fence.lineage, cluster.timeline)) {
+      lease.release()
+      throw refuseRead(new NoPrimaryError(cluster), mode, cluster)
+    }
+  }
+
+  get #sessionNeedsPosition(): boolean {
+    const { session, options, consequences } = this.#statement
+    if (session === undefined) return false
+
+    const isRecorded = consequences.recordsPosition && session.needs.recordsWrites
+    return isRecorded || needsPosition(session, this.#fence, this.#needs, options.read?.reason)
+  }
+
+  /** If Tidemark has sent a read here, as after a replica's failure, the later reads of its HTTP request must see as much. */
+  #requestBookmark(): Bookmark | undefined {
+    const { session, options } = this.#statement
+    const { read, scopes, share } = options
+    if (read === undefined) return undefined
+
+    const { side, showsReplicatedRows, fallback, reason = primaryReasonFor(fallback) } = read
+    const facts = { side, share, scopes, reason, showsReplicatedRows, guarantee: this.#needs?.guarantee }
+    return orderBookmarkOf(session, facts, this.#parts.callers)
+  }
+
+  /** Counts a read, and notes that the session has seen the primary's data. */
+  #noteServed({ node, sentAt }: WriteAttempt, captured: Position | undefined): void {
+    const { clock, cluster } = this.#parts.context
+    const { session, options } = this.#statement
+    const needs = this.#needs
+
+    if (options.read !== undefined && needs !== undefined) {
+      const { fallback, reason } = options.read
+      const read = { session, node, fence: this.#fence, walEnd: this.#walEnd, doubts: this.#doubts, fallback, reason, needs }
+      // Behind a pooler, every read brings a position along. See `needsPosition` for why the primary pool must not keep it.
+      const isUnwanted = reason === 'primary-pool' && !this.#isCaptured
+      const outcome = noteRead(read, isUnwanted ? undefined : captured, cluster)
+      options.handler?.onServed?.(outcome, options.isStream ? 0 : clock.now() - sentAt)
+    }
+
+    session?.served.readFrom(Position.zero, 0)
+  }
+
+  /** Gives the position to the session, and the rows to the session cache. Returns a promise while the token store writes. */
+  #recordCommit({ lease, node, sentAt }: WriteAttempt, { captured, error, result }: Sent<R>): Promise<void> | undefined {
+    const { context, commits } = this.#parts
+    const { options, session, consequences } = this.#statement
+    const cacheWrite = this.#cacheWrite
+
+    // Check for other writes of this user first: once recorded, this commit would count as one of them.
+    const isAlone = cacheWrite === undefined || context.caches.isAlone(cacheWrite)
+
+    const commit = {
+      node,
+      sentAt,
+      timeline: lease.writes,
+      acknowledged: consequences.recordsPosition && error === undefined,
+      isPending: consequences.isPrecaution,
+      isSkimmedRead: !consequences.countsWrite,
+    }
+    const stored = this.#isCaptured ? commits.entered(session, captured, options.scopes, commit) : undefined
+    if (!this.#isCaptured && consequences.countsWrite && error === undefined) node.load.noteCommit(context.clock.now())
+
+    if (cacheWrite !== undefined) {
+      const rows = isAlone && result !== undefined ? options.own?.rowsOf(result) : undefined
+      keepWritten(cacheWrite, rows && { rows }, captured, context)
+    }
+    return stored
+  }
+}
