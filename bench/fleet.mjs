@@ -1,4 +1,4 @@
-// What each active process costs the primary although replicas serve all its reads: polls, and checks of settings and catalog.
+// What each active process costs the primary although replicas serve all its reads: polls, checks and position queries.
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createPool } from 'mysql2/promise'
@@ -14,7 +14,7 @@ import { watchChildren, watchThreads } from './proxy/processes.mjs'
 const PROCESSES = 10
 const TABLES = Array.from({ length: 10 }, (_, at) => `table_${at}`)
 const TICK_MS = 200
-const GUARANTEES = ['read-your-writes', 'commit-wait']
+const GUARANTEES = ['latest', 'read-your-writes', 'commit-wait']
 
 const ENGINES = {
   PostgreSQL: {

@@ -28,6 +28,7 @@ const SITUATIONS = [
   {
     lagMs: 30,
     modes: {
+      'dry run, default': urls => library(urls, DRY_RUN),
       'dry run, sessions': urls => sessions(urls, DRY_RUN),
       'dry run, commit wait': urls => library(urls, { ...DRY_RUN, guarantee: 'commit-wait' }),
       'dry run, proxy with commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait', '--no-replicas']),
@@ -36,6 +37,7 @@ const SITUATIONS = [
   {
     lagMs: 3_000,
     modes: {
+      '3 s lag, default': urls => library(urls, AWAKE),
       '3 s lag, sessions with an API key': urls => withoutTokens(urls, AWAKE),
       '3 s lag, commit wait': urls => library(urls, { ...AWAKE, guarantee: 'commit-wait' }),
       '3 s lag, proxy with commit wait': WAYS['proxy, commit wait'],

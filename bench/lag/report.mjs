@@ -22,6 +22,24 @@ export function latenciesOf(timesMs) {
   return { medianMs: round(median(sorted), 1), p95Ms: round(sorted[Math.floor(sorted.length * 0.95)], 1) }
 }
 
+/** The name of a baseline's row is its version. */
+export const withoutBaseline = samples => samples.filter(({ name }) => !/^\d/.test(name))
+
+const plainCostOf = samples => median(samples.filter(({ name }) => name === PLAIN_POOL).map(each => each.primaryCost))
+
+/** The README's table: the default with the grant, at the fixed rate. */
+export function headline(samples) {
+  const paced = samples.filter(({ load }) => load !== FULL_SPEED)
+  const own = paced.filter(({ name }) => name === nameOf(undefined, true))
+  const rows = [...Map.groupBy(own, each => each.lagMs).values()].map(row => cellsOf(row, plainCostOf(paced)))
+  const titles = ['Lag', 'Reads on the replica', "Primary's CPU, relative to a plain pool"]
+  return table(
+    titles,
+    rows.map(([, lag, cpu, share]) => [lag, share, cpu]),
+    0,
+  )
+}
+
 /** One table per load. A sample's `primaryCost` is per request, and is shown relative to that of the plain pool. */
 export function lagTables(title, samples) {
   return distinct(samples, 'load')
@@ -30,7 +48,7 @@ export function lagTables(title, samples) {
 }
 
 function tableOf(title, samples) {
-  const plainCost = median(samples.filter(({ name }) => name === PLAIN_POOL).map(each => each.primaryCost))
+  const plainCost = plainCostOf(samples)
   const byLag = samples.toSorted((a, b) => (a.lagMs ?? 0) - (b.lagMs ?? 0))
   const rows = Map.groupBy(byLag, ({ name, lagMs }) => `${lagMs} ${name}`).values()
   const titles = [title, 'Lag', "Primary's CPU", 'Replica reads', 'Median', '95th percentile', 'Requests/s', 'Missed', 'Errors']

@@ -2,7 +2,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const ROWS = 1_000
-export const WRITES_PER_SECOND = 100
 export const READS_PER_SECOND = 400
 /** The tables get 80, 15, 4, 1 and 0 % of the writes. */
 const SUMS_OF_SHARES = [80, 95, 99, 100, 100]
@@ -52,7 +51,8 @@ export async function atRate(perSecond, forMs, work) {
   const end = performance.now() + forMs
   const pause = () => (-Math.log(1 - Math.random()) * 1_000) / perSecond
   for (let due = performance.now() + pause(); due < end; due += pause()) {
-    if (due > performance.now()) await sleep(due - performance.now())
+    const earlyMs = due - performance.now()
+    if (earlyMs > 0) await sleep(earlyMs)
     const result = work()
     // `Promise.all` reports the failure below.
     result.catch(() => {})

@@ -1,13 +1,13 @@
 // Formats a result of `latest`.
-import { count, distinct, milliseconds, percent, table } from '../markdown.mjs'
+import { count, distinct, percent, table } from '../markdown.mjs'
 
-export function tables({ rows }) {
-  const lags = distinct(rows, 'lagMs').map(lagMs => `${lagMs} ms`)
-  const shares = distinct(rows, 'option').map(option => {
-    const own = rows.filter(row => row.option === option)
-    const sum = key => count(own.reduce((total, row) => total + row[key], 0))
-    const cells = own.map(row => `${percent(row.replicaShare)} (${milliseconds(row.readP50Ms, ' ms')})`)
-    return [option, ...cells, `${sum('missed')} of ${sum('reads')}`]
-  })
-  return table(['Reads on replicas (median read), by lag', ...lags, 'Reads that missed a write'], shares)
+export function tables({ rows, unchecked }) {
+  const lags = distinct(rows, 'lagMs').map(lagMs => `${lagMs} ms lag`)
+  const cellOf = ({ whole, byTable }) => `${percent(whole.replicaShare)} (${percent(byTable.replicaShare)})`
+  const shares = distinct(rows, 'writeRate').map(rate => [count(rate), ...rows.filter(row => row.writeRate === rate).map(cellOf)])
+
+  const samples = rows.flatMap(({ whole, byTable }) => [whole, byTable])
+  const total = key => count(samples.reduce((sum, sample) => sum + sample[key], 0))
+  const control = `On an unchecked replica, ${count(unchecked.missed)} of ${count(unchecked.reads)} did.`
+  return `${table(['Writes per second', ...lags], shares)}\n\nOf ${total('reads')} reads, ${total('missed')} missed a write. ${control}`
 }

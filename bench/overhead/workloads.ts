@@ -25,7 +25,7 @@ const single = (operation: string) => ({ operation, rows: [operation] })
 
 export const WORKLOADS: Readonly<Record<EngineName, readonly Workload[]>> = {
   postgres: [
-    { program: 'drizzle', rows: ['request', 'requestWaiting'], ...REQUESTS },
+    { program: 'drizzle', rows: ['request', 'requestInSession', 'requestWaiting'], ...REQUESTS },
     { program: 'sequelize', rows: ['sequelize'], ...REQUESTS },
     { program: 'postgres', operation: 'read', rows: ['read', 'replicaPoolRead'], ...READS },
     { program: 'postgres', ...single('clientRead'), ...READS },
@@ -34,8 +34,7 @@ export const WORKLOADS: Readonly<Record<EngineName, readonly Workload[]>> = {
     { program: 'postgres', ...single('triggerWrite'), ...WRITES },
   ],
   mysql: [
-    { program: 'mysql', ...single('fencedRead'), ...READS },
-    { program: 'mysql', ...single('poolRead'), ...READS },
+    { program: 'mysql', ...single('read'), ...READS },
     { program: 'mysql', ...single('write'), ...SLOW_WRITES },
     { program: 'mysql', ...single('transaction'), ...SLOW_WRITES },
   ],

@@ -1,28 +1,14 @@
 // The measured parts of bench/README.md, as Markdown.
 import { count, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
-export const majorOf = version => version.replace(/^v|\..*/g, '')
-
-/** The version and the machine of a result. */
-function measuredOn({ machine: { tidemark, cpu, cores, node, postgres, mysql } }) {
-  const server = mysql === undefined ? `PostgreSQL ${postgres}` : `MySQL ${mysql}`
-  return `Tidemark ${tidemark} on ${cpu}, ${cores} cores, Node ${majorOf(node)}, ${server}`
-}
-
-/** The line under a table. `file` is the path from the page to the results. */
-export function where(result, file) {
-  return `${measuredOn(result)}. [All results](${file}).`
-}
-
 const PATHS = {
-  request: 'whole request, with sessions',
+  request: 'whole request',
+  requestInSession: 'whole request, with sessions',
   requestWaiting: 'whole request, with commit wait',
-  sequelize: 'whole request, Sequelize with sessions',
+  sequelize: 'whole request, Sequelize',
   read: 'read',
   replicaPoolRead: 'read, by `db.replica.pool`',
   clientRead: 'read on a checked-out client',
-  fencedRead: 'read, by `session`',
-  poolRead: 'read, by `db.pool`',
   write: 'write',
   transaction: 'transaction',
   triggerWrite: 'write to a table with a trigger',

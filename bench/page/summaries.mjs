@@ -1,10 +1,9 @@
 // The measured sentences of docs/performance.md.
-import { count, percent } from '../markdown.mjs'
-import { majorOf } from './blocks.mjs'
+import { distinct, percent, table } from '../markdown.mjs'
 
-/** The range of the overhead's whole requests, and that of its other rows. A row whose control is off does not count. */
+/** The range of the default's whole requests, and that of its other rows. A row whose control is off does not count. */
 export function cpuInNode({ ratios }) {
-  const { request, requestWaiting, sequelize, ...statements } = ratios
+  const { request, sequelize, requestInSession: _, requestWaiting: __, ...statements } = ratios
   const span = rows => {
     const valid = rows.flatMap(Object.values).filter(({ control }) => !control.isOff)
     const all = valid.map(({ cpu }) => cpu.ratio)
@@ -12,7 +11,7 @@ export function cpuInNode({ ratios }) {
   }
 
   return [
-    `In Node, a simple request takes ${span([request, requestWaiting, sequelize])} the CPU that it takes with a plain \`pg\` pool.`,
+    `In Node, a simple request takes ${span([request, sequelize])} the CPU that it takes with a plain \`pg\` pool.`,
     `A bare statement or transaction takes ${span(Object.values(statements))} as much.`,
   ].join('\n')
 }
@@ -28,36 +27,23 @@ export function headroom({ habits }) {
 
   return [
     `Compared with a plain pool, allow for **up to ${highest('PostgreSQL')} the CPU per cheap statement on PostgreSQL,`,
-    `and ${highest('MySQL')} on ${mysql}.** Writes have this cost with replicas on as well.`,
+    `and ${highest('MySQL')} on ${mysql}.**`,
   ].join('\n')
 }
 
 export function polling({ rows }) {
-  const ofCore = name => percent(rows.find(row => row.engine === 'PostgreSQL' && row.guarantee === name).cpuMs / 1_000, 2)
-  return [
-    `On PostgreSQL, [each process costs the primary](../bench/README.md#polling-overhead) about ${ofCore('read-your-writes')} of a core`,
-    `with sessions, and ${ofCore('commit-wait')} with commit wait.`,
-  ].join('\n')
-}
-
-/** A process with a pool of ten also holds three connections of Tidemark's. */
-const CONNECTIONS_PER_PROCESS = 13
-
-export function coordination({ rows }) {
-  const ofCore = processes => {
-    const { cpuMs } = rows.find(({ connections }) => connections === processes * CONNECTIONS_PER_PROCESS)
-    return `${percent((processes * cpuMs) / 1_000)} of a core for ${count(processes)}`
-  }
-  return [
-    'With commit wait, the processes also [coordinate through the primary](../bench/README.md#coordination-overhead), which takes',
-    `${ofCore(50)} processes, and ${ofCore(100)}.`,
-  ].join('\n')
+  const cellsOf = engine => rows.filter(row => row.engine === engine).map(({ cpuMs }) => percent(cpuMs / 1_000, 2))
+  const titles = ["Share of one of the primary's cores", ...distinct(rows, 'guarantee').map(name => `\`${name}\``)]
+  return table(
+    titles,
+    distinct(rows, 'engine').map(engine => [engine, ...cellsOf(engine)]),
+  )
 }
 
 /** Names each machine once, with the results that it has produced. `runs`: each benchmark's `name`, and its result's `machine`. */
 export function sources(runs) {
   const hardware = ({ cpu, cores }) => `${cpu} with ${cores} cores`
-  const software = ({ tidemark, node, postgres }) => `Tidemark ${tidemark}, Node ${majorOf(node)}, PostgreSQL ${postgres}`
+  const software = ({ tidemark, node }) => `Tidemark ${tidemark}, Node ${node.replace(/^v|\..*/g, '')}`
   const links = group => group.map(({ name }) => `[${name}](data/${name}.json)`).join(', ')
 
   const paragraphs = groupsOf(runs, hardware).flatMap(([machine, onMachine]) => [

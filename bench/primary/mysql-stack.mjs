@@ -4,7 +4,7 @@ import { createPool } from 'mysql2/promise'
 import { tidemark } from '../../dist/engines/mysql/index.js'
 import { startMysqlCluster } from '../../dist/testing/index.js'
 import { watchThreads } from '../proxy/processes.mjs'
-import { ownerOf, ROWS, runnerOn, SESSIONS, transaction } from './workload.mjs'
+import { DEFAULTS, ownerOf, ROWS, transaction } from './workload.mjs'
 
 /** Without the performance schema, a connection's thread keeps the program's name. */
 const CONNECTION_THREAD = /^(connection|mysqld)/
@@ -46,7 +46,7 @@ export async function mysqlStack(defer) {
   for (const [name, open] of Object.entries(POOLS)) {
     const way = await open(cluster.urls)
     defer(way.close)
-    pools.push({ name, run: runnerOn(way), watch: () => watchThreads(pid, CONNECTION_THREAD) })
+    pools.push({ name, run: (habit, row) => habit(way.pool, row), watch: () => watchThreads(pid, CONNECTION_THREAD) })
   }
   return { version: `MySQL ${version}`, habits: HABITS, pools }
 }
@@ -57,8 +57,8 @@ function plain([primary]) {
 }
 
 async function library([primary, ...replicas], options) {
-  const db = await tidemark({ primary, replicas, ...SESSIONS, ...options })
-  return { db, pool: db.pool.promise(), close: () => db.close() }
+  const db = await tidemark({ primary, replicas, ...DEFAULTS, ...options })
+  return { pool: db.pool.promise(), close: () => db.close() }
 }
 
 async function createSchema(cluster) {

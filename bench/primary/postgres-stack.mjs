@@ -6,7 +6,7 @@ import { pgBouncerMissing, startPgBouncer } from '../proxy/pgbouncer.mjs'
 import { runTimes } from '../proxy/processes.mjs'
 import { library, PLAIN, proxy, WAYS } from '../relief/ways.mjs'
 import { postmasterOf } from '../relief.mjs'
-import { OWNERS, ownerOf, ROWS, runnerOn, SESSIONS, transaction } from './workload.mjs'
+import { DEFAULTS, OWNERS, ownerOf, ROWS, transaction } from './workload.mjs'
 
 const tableNamed = name => `
   create table ${name} (id int primary key, owner text, body text, updated_at timestamptz);
@@ -36,7 +36,7 @@ const HABITS = {
   'transaction with a trigger': (pool, row) => transaction(pool.connect(), list('stamped', row), edit('stamped', row)),
 }
 
-const OPTIONS = { ...SESSIONS, deferBegin: true, waitForCatalog: true }
+const OPTIONS = { ...DEFAULTS, waitForCatalog: true }
 
 const POOLS = {
   Plain: WAYS[PLAIN],
@@ -47,8 +47,8 @@ const POOLS = {
 
 /** A pooler belongs in front of the proxy, so these have only direct connections. */
 const PROXIES = {
-  'Proxy, off': urls => proxy(urls, ['--guarantee', 'commit-wait', '--no-replicas']),
-  'Proxy, on': WAYS['proxy, commit wait'],
+  'Proxy, off': urls => proxy(urls, ['--no-replicas']),
+  'Proxy, on': WAYS['proxy, latest'],
 }
 
 export async function postgresStack(defer, { isPooled }) {
@@ -69,7 +69,7 @@ export async function postgresStack(defer, { isPooled }) {
     await createDatabase(cluster, database)
     const way = await open(urls.map(url => withDatabase(url, database)))
     defer(way.close)
-    pools.push({ name, run: runnerOn(way), watch: () => watchBackends(cluster, postmaster, database) })
+    pools.push({ name, run: (habit, row) => habit(way.pool, row), watch: () => watchBackends(cluster, postmaster, database) })
   }
   return { version: `PostgreSQL ${await postgresOf(cluster)}`, habits: HABITS, pools }
 }

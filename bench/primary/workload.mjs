@@ -3,13 +3,8 @@ export const ROWS = 10_000
 export const OWNERS = 500
 export const ownerOf = row => `u${row % OWNERS}`
 
-/** A pause between two turns must not let the monitor rest. The log would only warn of the other pools' modes. */
-export const SESSIONS = {
-  guarantee: 'read-your-writes',
-  secret: 'a secret for benchmarks only',
-  idleAfterMs: 60_000,
-  logger: { warn() {} },
-}
+/** A pause between two turns must not let the monitor rest. The log would only warn of low offload. */
+export const DEFAULTS = { idleAfterMs: 60_000, logger: { warn() {} } }
 
 /** `connecting` resolves to a checked-out connection. Each statement is a list of arguments for its `query`. */
 export async function transaction(connecting, ...statements) {
@@ -19,9 +14,4 @@ export async function transaction(connecting, ...statements) {
   } finally {
     connection.release()
   }
-}
-
-/** With Tidemark's `db`, each run has a session of its own, as a request would. */
-export function runnerOn({ pool, db }) {
-  return (habit, row) => (db === undefined ? habit(pool, row) : db.session().run(() => habit(pool, row)))
 }

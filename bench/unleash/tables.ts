@@ -1,11 +1,11 @@
 /** Formats a result of `unleash`. */
 import { count, percent, table, withRange } from '../markdown.mjs'
 import { lagOf } from '../relief/tables.mjs'
-import { currentRows, LAGS_MS, labelOf, PHASES, type Phase, type Result, type Row, rowsOf } from './result.ts'
+import { LAGS_MS, labelOf, PHASES, type Phase, type Result, type Row, rowsOf } from './result.ts'
 
 type Column = readonly [title: string, cell: (row: Row) => string]
 
-export const COLUMNS: readonly Column[] = [
+const COLUMNS: readonly Column[] = [
   ["Primary's CPU", ({ primary }) => `${withRange((share: number) => count(share * 100), primary.median, primary)} %`],
   ['Uncorrected, ms/s', row => count(row.primaryCpu)],
   ['Replica reads', row => percent(row.replicaShare)],
@@ -13,21 +13,13 @@ export const COLUMNS: readonly Column[] = [
   ['Errors', row => count(row.errors)],
 ]
 
-const sessionsIn = (result: Result, phase: Phase) => currentRows(result, phase).find(({ mode }) => mode === 'sessions')!
-export const roundsOf = (rounds: number) => (rounds === 1 ? 'one round' : `${rounds} rounds`)
+const roundsOf = (rounds: number) => (rounds === 1 ? 'one round' : `${rounds} rounds`)
 
 function tableOf(phase: Phase, rows: readonly Row[]): string {
   return table(
     [`With ${lagOf(LAGS_MS[phase])}`, ...COLUMNS.map(([title]) => title)],
     rows.map(row => [labelOf(row), ...COLUMNS.map(([, cell]) => cell(row))]),
   )
-}
-
-/** The line under the chart. */
-export function savingRange(result: Result): string {
-  const { min, max } = sessionsIn(result, 'low').primary
-  const range = `${percent(1 - max)} to ${percent(1 - min)}`
-  return `The bars are the medians of ${roundsOf(result.rounds)}. At low lag, sessions saved ${range} of the primary's CPU.`
 }
 
 /** One table per lag, and the size of the run. */

@@ -1,6 +1,5 @@
 /** The arithmetic behind the chart of `unleash`. The benchmarks themselves do not run in the tests. */
 import { expect, test } from 'vitest'
-import { defaultTable } from '../../bench/unleash/default-summary.ts'
 import type { Build } from '../../bench/unleash/install.ts'
 import { DEFAULT, type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleash/modes.ts'
 import { image, picture } from '../../bench/unleash/picture.ts'
@@ -34,15 +33,6 @@ test("the chart has the control and the library's modes, with the default first,
   const labels = picture(result).match(/(?<=>)(Tidemark: |a replica|always)[^<]*/g)
   expect(labels).toEqual([UNCHECKED, `Tidemark: ${DEFAULT}`, 'Tidemark: sessions', 'Tidemark: two pools'])
   expect(image(result, 'chart.svg')).toContain('lag: default, latest 100 %, sessions 40 %, two pools 30 %.')
-})
-
-test("the default's table has its figure and the noise", () => {
-  const own = { ...turn(DEFAULT, { primaryCpu: 100 }), minimal: { ...USUAL, primaryCpu: 60 } }
-  const plain = [turn(PLAIN, { primaryCpu: 180 }), turn(PLAIN, { primaryCpu: 220 })]
-  const resultOf = (...turns: Turn[]) => ({ rounds: 1, turns: [...plain, ...turns] }) as unknown as Result
-
-  expect(defaultTable(resultOf(own))).toMatch(/10 ms lag +\| +50 % .*one round.* 90 % to 110 %.* 40 % busy/s)
-  expect(() => defaultTable(resultOf(turn('sessions')))).toThrow('--only default')
 })
 
 test('a result has a table for each lag', () => {

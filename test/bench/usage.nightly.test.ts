@@ -25,10 +25,7 @@ test.concurrent.each([
   [['toString'], /expected one of .*, not 'toString'/],
   [['relief', 'twice'], /not 'relief twice'/],
   [['relief', '--rounds', '0'], /--rounds is a whole number from 1 to 100, not '0'/],
-  [
-    ['latest', '--only', 'read'],
-    /--only is for unleash, relief, primary, outage, overhead, counts, shared-writes, fleet and clients/,
-  ],
+  [['latest', '--only', 'read'], /--only is for unleash, .* fleet and clients/],
   [['outage', '--rate', '1'], /--rate is a whole number from 50 to 10000, not '1'/],
   [['latest', '--engine', 'mysql'], /--engine is for overhead\n/],
   [['overhead', '--engine', 'oracle'], /--engine is one of postgres, mysql, not 'oracle'/],

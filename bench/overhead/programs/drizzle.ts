@@ -15,6 +15,7 @@ const app = express()
 
 async function openTidemark() {
   const config = { primary, replicas, pool: POOL, waitForCatalog: true, ...AWAKE }
+  if (mode === 'request') return tidemark(config)
   if (mode === 'requestWaiting') return tidemark({ ...config, guarantee: 'commit-wait' })
 
   const db = await tidemark({ guarantee: 'read-your-writes', ...config, secret: SECRET })

@@ -1,20 +1,17 @@
 /** Express and Sequelize. A request has four reads with a join. Sequelize writes values into the SQL, so each text is new. */
 import express from 'express'
 import { DataTypes, Op, Sequelize } from 'sequelize'
-import { readYourWrites } from 'tidemark/express'
 import { attach } from 'tidemark/sequelize'
 import { POOL } from '../../operations.mjs'
 import { PLAIN } from '../protocol.ts'
-import { AWAKE, args, SECRET, serveHttp } from './serve.ts'
+import { AWAKE, args, serveHttp } from './serve.ts'
 
 const { mode, primary, replicas } = args
 const { max, query_timeout } = POOL
 const sequelize = new Sequelize(primary, { logging: false, pool: { max }, dialectOptions: { query_timeout } })
 
 const app = express()
-const db =
-  mode === PLAIN ? undefined : await attach(sequelize, { guarantee: 'read-your-writes', replicas, secret: SECRET, ...AWAKE })
-if (db !== undefined) app.use(readYourWrites(db))
+const db = mode === PLAIN ? undefined : await attach(sequelize, { replicas, ...AWAKE })
 
 const Note = sequelize.define('note', { owner: DataTypes.INTEGER, body: DataTypes.TEXT }, { timestamps: false })
 const parent = Note.belongsTo(Note, { as: 'parent', foreignKey: 'owner' })
