@@ -143,6 +143,7 @@ const ROOMS = [
   'routing',
   'walk',
   'execution',
+  'seam',
   'latest',
   'read',
   'write',

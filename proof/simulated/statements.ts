@@ -4,8 +4,8 @@
  */
 
 import type { Position } from '../../src/core/position/position.ts'
-import type { ReadAnswer, ReadForm } from '../../src/core/read/read-form.ts'
-import type { Sent, WritePlan } from '../../src/core/write/sent.ts'
+import type { ReadAnswer, ReadForm } from '../../src/core/seam/read-form.ts'
+import type { Sent, WritePlan } from '../../src/core/seam/sent.ts'
 import type { SimulatedLease } from './connection-pool.ts'
 import { capturedPosition, identityOf, observationOf, upperBoundOf } from './position-answers.ts'
 import type { Row } from './protocol.ts'

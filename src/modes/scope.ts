@@ -1,7 +1,7 @@
 /** What an engine says of a statement, from which `modes.ts` resolves its mode. */
 
 import type { TokenlessGuarantee } from '../core/position/guarantee.ts'
-import type { ReadFacts } from '../core/read/read-needs.ts'
+import type { ReadFacts } from '../core/seam/read-needs.ts'
 import type { OtherRegion, Regions } from './regions/regions.ts'
 import type { Session } from './sessions/session/session.ts'
 

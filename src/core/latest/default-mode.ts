@@ -1,11 +1,11 @@
 /** The mode of statements without a session. A read sees every acknowledged commit, unless it needs none (`eventual`). */
 
 import type { EngineNode, Lease } from '../execution/engine.ts'
-import type { Mode } from '../execution/mode.ts'
 import type { RequestGate } from '../execution/request-gate.ts'
-import { needsWithoutSession } from '../read/read-needs.ts'
 import { NO_FENCE } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'
+import type { Mode } from '../seam/mode.ts'
+import { needsWithoutSession } from '../seam/read-needs.ts'
 import type { LatestFences } from './latest-fences.ts'
 
 export interface DefaultModeParts {

@@ -3,8 +3,8 @@
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Gather } from '../routing/ladder.ts'
+import type { Attempt } from '../seam/attempt.ts'
 import type { ReadRequest } from '../walk/walk.ts'
-import type { Attempt } from './attempt.ts'
 import type { ReadingParts } from './read-request.ts'
 
 /** Every {@link Gather} that a rung returns must be one of these. */

@@ -1,7 +1,7 @@
 /** Notes what the statements of one transaction have done. It is kept even without a tracker, because a session can join late. */
 
 import type { ScopeId } from '../position/scope-id.ts'
-import type { Consequences } from '../write/consequences.ts'
+import type { Consequences } from '../seam/consequences.ts'
 
 export class TransactionRecord {
   /** Whether its BEGIN has said so. */

@@ -4,7 +4,7 @@
  */
 
 import type { Outcome } from '../events/outcome.ts'
-import type { Consequences } from '../write/consequences.ts'
+import type { Consequences } from '../seam/consequences.ts'
 import type { Step, StepAnswer, StepOutcome, StepPlan } from './transaction-steps.ts'
 
 /** A statement that is about to be sent. */

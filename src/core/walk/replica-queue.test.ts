@@ -6,9 +6,9 @@ import { simulatedWorld } from '../../../test/engines/simulated-world.ts'
 import { notReady } from '../../modes/strategies/degrade.ts'
 import { replica } from '../../modes/strategies/replica.ts'
 import { wait } from '../../modes/strategies/wait.ts'
-import type { RouteOptions } from '../read/read-options.ts'
 import { fastest } from '../routing/fastest.ts'
 import { primary } from '../routing/primary.ts'
+import type { RouteOptions } from '../seam/read-options.ts'
 
 const REPORT = { on: 'replica' } as const
 

@@ -3,7 +3,7 @@
 import { policyOf } from '../../core/execution/execution-context.ts'
 import type { Position } from '../../core/position/position.ts'
 import type { WritePolicy } from '../../core/routing/write-policy.ts'
-import type { Consequences } from '../../core/write/consequences.ts'
+import type { Consequences } from '../../core/seam/consequences.ts'
 import { keepWritten } from '../caches/own-values.ts'
 import type { KeptValue, KeptWrite } from '../caches/session-cache.ts'
 import { waitsWith } from '../commit-wait/commit-wait.ts'

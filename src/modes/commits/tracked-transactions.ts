@@ -1,8 +1,8 @@
 /** Decides which kept connections get a tracker, and does for an engine what it asks of the modes between two statements. */
 
 import { isTokenless } from '../../core/position/guarantee.ts'
-import type { ReadFacts } from '../../core/read/read-needs.ts'
 import { opens } from '../../core/routing/fence.ts'
+import type { ReadFacts } from '../../core/seam/read-needs.ts'
 import type { TransactionState } from '../../core/transaction/transaction.ts'
 import type { Step } from '../../core/transaction/transaction-steps.ts'
 import type { SentStep, StepTracker, TransactionTracker } from '../../core/transaction/transaction-tracker.ts'

@@ -14,7 +14,7 @@
  */
 import { publish } from '../../core/events/events.ts'
 import type { Outcome } from '../../core/events/outcome.ts'
-import type { ReadFacts } from '../../core/read/read-needs.ts'
+import type { ReadFacts } from '../../core/seam/read-needs.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { settleWithin } from '../../core/time/settle-within.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'

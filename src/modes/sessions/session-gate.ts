@@ -8,8 +8,8 @@
 
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import type { ExecutionContext } from '../../core/execution/execution-context.ts'
-import type { Purpose } from '../../core/execution/mode.ts'
 import type { Admission } from '../../core/fairness/admission.ts'
+import type { Purpose } from '../../core/seam/mode.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import { PrimaryReplaced } from '../regions/primary-replaced.ts'
 import type { Fences } from './fences/fences.ts'

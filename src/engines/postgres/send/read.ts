@@ -1,6 +1,6 @@
 /** Sends one read that holds no connection afterwards, with the position queries that its form needs. */
 import type pg from 'pg'
-import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.ts'
+import type { ReadAnswer, ReadForm } from '../../../core/seam/read-form.ts'
 import type { PooledRow } from '../connections/identify/pooler.ts'
 import type { QueryInput } from '../driver/driver.ts'
 import type { Fetches } from '../driver/plan.ts'

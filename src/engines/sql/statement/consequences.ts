@@ -32,7 +32,7 @@
  *    it is a plain read, and gets no policy even if it writes.
  */
 
-import { type Consequences, OF_READ, OF_WRITE } from '../../../core/write/consequences.ts'
+import { type Consequences, OF_READ, OF_WRITE } from '../../../core/seam/consequences.ts'
 import type { SqlClassified } from './classified.ts'
 import { mayChangeData, onlyReads, touchesNoData } from './data-access.ts'
 

@@ -3,8 +3,8 @@
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { Node } from '../../../core/node/node.ts'
 import { Position } from '../../../core/position/position.ts'
-import { formOf, type ReadAnswer, type ReadForm } from '../../../core/read/read-form.ts'
 import type { Fence } from '../../../core/routing/fence.ts'
+import { formOf, type ReadAnswer, type ReadForm } from '../../../core/seam/read-form.ts'
 import type { Session } from '../session/session.ts'
 
 /** Facts about a read, noted when it was sent. The session and the node may have changed when the answer comes. */

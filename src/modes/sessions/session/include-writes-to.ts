@@ -1,7 +1,7 @@
 /** Makes a session's reads depend on the writes that others have shared for an object. */
 
 import type { Guarantee } from '../../../core/position/guarantee.ts'
-import type { ReadNeeds } from '../../../core/read/read-needs.ts'
+import type { ReadNeeds } from '../../../core/seam/read-needs.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { checkOptions } from '../../../core/support/options.ts'
 import { OBJECT_NAME } from '../store/object-name.ts'

@@ -23,7 +23,7 @@
 
 import type { Precaution } from '../../../core/events/primary-reason.ts'
 import { type Guarantee, isTokenless } from '../../../core/position/guarantee.ts'
-import type { ReadFacts, ReadNeeds } from '../../../core/read/read-needs.ts'
+import type { ReadFacts, ReadNeeds } from '../../../core/seam/read-needs.ts'
 
 /** What an adapter knows of a request. */
 export interface RequestFacts {

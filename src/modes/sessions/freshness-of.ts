@@ -1,11 +1,11 @@
 /** Rates one read for `session.freshness`. */
 
-import type { Freshness } from '../../modes/sessions/session/freshness.ts'
-import type { Outcome } from '../events/outcome.ts'
-import { Position } from '../position/position.ts'
-import { entriesOf, type Fence } from '../routing/fence.ts'
-import { SESSION_CACHE } from '../walk/outcome-of.ts'
-import type { ReadNeeds } from './read-needs.ts'
+import type { Outcome } from '../../core/events/outcome.ts'
+import { Position } from '../../core/position/position.ts'
+import { entriesOf, type Fence } from '../../core/routing/fence.ts'
+import type { ReadNeeds } from '../../core/seam/read-needs.ts'
+import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
+import type { Freshness } from './session/freshness.ts'
 
 /**
  * The outcome alone is not enough. It also says `eventual` if the read has opted out, or if `stale()` has chosen a replica that

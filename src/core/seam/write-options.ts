@@ -8,9 +8,9 @@ import type { Lease } from '../execution/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { ScopeId } from '../position/scope-id.ts'
-import type { ReadNeeds } from '../read/read-needs.ts'
 import type { WritePolicy } from '../routing/write-policy.ts'
 import type { Consequences } from './consequences.ts'
+import type { ReadNeeds } from './read-needs.ts'
 
 export interface WriteOptions<R, L extends Lease = Lease> {
   /**

@@ -9,17 +9,17 @@
  */
 
 import type { Session } from '../../modes/sessions/session/session.ts'
+import type { Lease } from '../execution/engine.ts'
 import type { Caller } from '../fairness/fair-queue.ts'
-import type { ReadFacts, ReadNeeds } from '../read/read-needs.ts'
-import type { RouteOptions } from '../read/read-options.ts'
-import type { ReadTracker } from '../read/read-tracker.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { Requester } from '../walk/requester.ts'
-import type { CommitTracker } from '../write/commit-tracker.ts'
-import type { Consequences } from '../write/consequences.ts'
-import type { WriteOptions } from '../write/write-options.ts'
-import type { Lease } from './engine.ts'
+import type { CommitTracker } from './commit-tracker.ts'
+import type { Consequences } from './consequences.ts'
+import type { ReadFacts, ReadNeeds } from './read-needs.ts'
+import type { RouteOptions } from './read-options.ts'
+import type { ReadTracker } from './read-tracker.ts'
+import type { WriteOptions } from './write-options.ts'
 
 /** What a request is about to do. An `eventual-read` has opted out of every guarantee. */
 export type Purpose = 'write' | 'read' | 'eventual-read'
