@@ -4,7 +4,7 @@ import { mutantsOf, type SourceMutant } from './mutant.ts'
 const rule = (name: string) => ['test/rules/key-clients.long.test.ts', `clients with a key, on PostgreSQL ${name}`] as const
 
 export const KEY_CLIENT_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/read/read-on-primary.ts', [
+  ...mutantsOf('src/modes/sessions/session-read-on-primary.ts', [
     [
       'key-lookup-takes-position',
       "if (reason === 'primary-pool' && !causal.isInDoubt) return false",

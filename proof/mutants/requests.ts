@@ -221,7 +221,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/modes/sessions/session-mode.ts', [
     ['ladder-lacks-primary', "needs.primary === 'by-ladder'", 'true', rule('a ladder without the primary fails no request')],
   ]),
-  ...mutantsOf('src/core/read/reads.ts', [['all-fall-back', 'needs.fallsBack', 'true', NO_PRIMARY]]),
+  ...mutantsOf('src/modes/sessions/run-session-read.ts', [['all-fall-back', 'read.needs.fallsBack', 'true', NO_PRIMARY]]),
   ...mutantsOf('src/http/frameworks/node-headers.ts', [
     ['whole-body-streams', '!isWholeBody(res, args)', 'true', problem('a whole body with its length announces no late writes')],
   ]),

@@ -86,6 +86,7 @@ export function createExecutor<L extends Lease, S extends NodeSpec, N extends En
     floodPerSecond: config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
     warn: message => log.warn(message),
     log,
+    announceTimeline: timeline => executor.context.regions?.ownLog.begin(timeline),
     watched: () => watch.begin(),
     clock,
   })

@@ -6,7 +6,6 @@
 import type { Cluster } from '../core/cluster/cluster.ts'
 import type { OperatorLog } from '../core/events/operator-log.ts'
 import type { EngineNode, Lease } from '../core/execution/engine.ts'
-import type { ExecutionContext } from '../core/execution/execution-context.ts'
 import { FailedSetups } from '../core/execution/failed-setups.ts'
 import type { FailoverWait } from '../core/execution/failover-wait.ts'
 import { InFlight } from '../core/execution/in-flight.ts'
@@ -21,8 +20,6 @@ import type { Reading } from '../core/read/reading.ts'
 import { Reads, type SendRead } from '../core/read/reads.ts'
 import type { Consequences } from '../core/seam/consequences.ts'
 import type { Mode } from '../core/seam/mode.ts'
-import type { ReadOptions, RouteOptions } from '../core/seam/read-options.ts'
-import type { WriteOptions } from '../core/seam/write-options.ts'
 import type { Clock } from '../core/time/clock.ts'
 import type { Transaction } from '../core/transaction/transaction.ts'
 import { type BeginOptions, TransactionStarter } from '../core/transaction/transaction-starter.ts'
@@ -30,7 +27,9 @@ import type { TransactionLink } from '../core/transaction/transaction-steps.ts'
 import { asWrite, type SendWrite, Writes } from '../core/write/writes.ts'
 import type { CommitWait } from '../modes/commit-wait/commit-wait.ts'
 import type { FrequentCommits } from '../modes/commit-wait/frequent-commits.ts'
+import type { ModeContext } from '../modes/mode-context.ts'
 import { Modes, type ScopeOrMode } from '../modes/modes.ts'
+import type { OrderOptions, ReadOptions, WriteOptions } from '../modes/options.ts'
 import type { Callers } from '../modes/order/callers.ts'
 import type { ReadScope, Scope } from '../modes/scope.ts'
 import type { Session } from '../modes/sessions/session/session.ts'
@@ -38,7 +37,7 @@ import type { Executor as PublicExecutor } from './public-executor.ts'
 
 export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineNode<L>> implements PublicExecutor<L, N> {
   /** The database's settings and components. Only `Database` changes them. */
-  readonly context: ExecutionContext<L, N>
+  readonly context: ModeContext<L, N>
   readonly cluster: Cluster
   readonly clock: Clock
   readonly log: OperatorLog
@@ -65,7 +64,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   readonly #writes: Writes<L, N>
   readonly #transactions: TransactionStarter<L, N>
 
-  constructor(context: ExecutionContext<L, N>) {
+  constructor(context: ModeContext<L, N>) {
     const { cluster } = context
     this.context = context
     this.cluster = cluster
@@ -79,11 +78,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.replicaErrors = new ReplicaErrors(context, this.failover)
 
     const gate = new RequestGate(context.watched)
-    const latest = new LatestFences(context)
+    const latest = new LatestFences<L, N>(context)
     const modes = new Modes({ context, gate, primary, latest, latestPosition: () => this.positions.latest() })
     this.modes = modes
     this.#latest = latest
-    this.callers = latest.callers
+    this.callers = modes.callers
     this.positions = new PositionChecks({ context, gate, latest, primary, recentFence: () => modes.recent?.fence() })
     this.frequentCommits = modes.frequentCommits
     this.commitWait = modes.commitWait
@@ -136,10 +135,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   #read<R>(mode: Mode, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
-    const { session } = mode
     const needs = mode.needs(options)
-    const isUncounted = session?.served.isUncounted === true || options.isUncounted === true
-    if (needs.primary !== 'only') return this.#reads.run({ mode, session, needs, options, send, isUncounted })
+    if (needs.primary !== 'only') return this.#reads.run({ mode, needs, options, send })
 
     const { signal, bookmark, isStream } = options
     // The options may be a handler of writes too, which must not take this read for one.
@@ -148,9 +145,9 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   /** As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
-  startRead(scope: ReadScope, options: RouteOptions): Reading<L, N> | Promise<Reading<L, N>> {
+  startRead(scope: ReadScope, options: OrderOptions): Reading<L, N> | Promise<Reading<L, N>> {
     const mode = this.modes.of(scope)
-    const read = { mode, session: mode.session, options, needs: mode.needs(options) }
+    const read = { mode, options, needs: mode.needs(options) }
     if (mode.isReady('read')) return this.#reads.start(read)
     return mode.whenReady('read', options.signal, async () => this.#reads.start(read))
   }

@@ -1,7 +1,6 @@
 /** Resolves a statement's mode from its scope, and builds the parts that the modes of one database share. */
 
 import type { EngineNode, Lease } from '../core/execution/engine.ts'
-import type { ExecutionContext } from '../core/execution/execution-context.ts'
 import type { PrimaryAccess } from '../core/execution/primary-access.ts'
 import type { RequestGate } from '../core/execution/request-gate.ts'
 import { Admission } from '../core/fairness/admission.ts'
@@ -17,20 +16,22 @@ import { RecentFences } from './commit-wait/recent-fences.ts'
 import { Commits } from './commits/commits.ts'
 import { TrackedTransactions } from './commits/tracked-transactions.ts'
 import { trackWithoutSession } from './commits/tracked-write.ts'
+import type { ModeContext } from './mode-context.ts'
+import { Callers } from './order/callers.ts'
 import { trackerOf } from './order/tracked-read.ts'
 import type { Scope } from './scope.ts'
 import { Fences } from './sessions/fences/fences.ts'
 import type { Session as PublicSession } from './sessions/session/public-session.ts'
 import { Session } from './sessions/session/session.ts'
 import { SessionGate } from './sessions/session-gate.ts'
-import { SessionMode, type SessionModeParts, type Trackers } from './sessions/session-mode.ts'
+import { SessionMode, type SessionModeParts } from './sessions/session-mode.ts'
 import { SessionPositions } from './sessions/session-positions.ts'
 
 /** Every session extends our class, although the author of an engine sees only its public members. */
 export type ScopeOrMode = Scope | PublicSession | Mode
 
 interface CoreParts<L extends Lease, N extends EngineNode<L>> {
-  readonly context: ExecutionContext<L, N>
+  readonly context: ModeContext<L, N>
   readonly gate: RequestGate
   readonly primary: PrimaryAccess<L, N>
   readonly latest: LatestFences<L, N>
@@ -40,7 +41,8 @@ interface CoreParts<L extends Lease, N extends EngineNode<L>> {
 
 export class Modes<L extends Lease, N extends EngineNode<L>> {
   readonly admission: Admission
-  readonly fences: Fences
+  /** Keeps each caller's reads from going backwards. */
+  readonly callers: Callers
   readonly sessionGate: SessionGate
   readonly sessionPositions: SessionPositions
   /** `undefined`: commit wait is not configured. */
@@ -57,24 +59,28 @@ export class Modes<L extends Lease, N extends EngineNode<L>> {
     const fences = new Fences(context, primary)
     this.admission = new Admission(context)
     const sessionGate = new SessionGate(context, this.admission, fences)
-    this.fences = fences
     this.sessionGate = sessionGate
     this.sessionPositions = new SessionPositions({ gate, sessionGate, fences })
 
+    const callers = new Callers(context, latest.queries)
+    this.callers = callers
     this.recent = context.inSync && new RecentFences(context.inSync, context, latest.queries)
     const commitWaitFences = new CommitWaitFences({ context, latest, fences, recent: this.recent })
     this.frequentCommits = new FrequentCommits(context)
     this.commitWait = context.inSync && new CommitWait(context.inSync, context, this.frequentCommits, core.latestPosition)
-    const commitParts = { context, commits: new Commits(context), callers: latest.callers, commitWait: this.commitWait }
+    const commitParts = { context, commits: new Commits(context), callers, commitWait: this.commitWait }
     this.transactions = new TrackedTransactions(commitParts, sessionGate)
 
     // Even without a session, an option of the statement or of the database may call for a tracker.
-    const trackers: Trackers = { trackRead: read => trackerOf(read, core) }
-    this.#ofSessions = { context, sessionGate, fences, latest, commitWaitFences, trackers, commitParts }
+    const orderParts = { context, callers }
+    const trackers: Pick<Mode, 'trackRead' | 'trackCommit'> = {
+      trackRead: read => trackerOf(read, undefined, orderParts),
+      trackCommit: trackWithoutSession(commitParts),
+    }
+    this.#ofSessions = { context, sessionGate, fences, latest, commitWaitFences, callers, commitParts }
 
-    const trackCommit = trackWithoutSession(commitParts)
-    const byDefault = { ...defaultMode(core, 'latest'), ...trackers, trackCommit }
-    const eventual = { ...defaultMode(core, 'eventual'), ...trackers, trackCommit }
+    const byDefault = { ...defaultMode(core, 'latest'), ...trackers }
+    const eventual = { ...defaultMode(core, 'eventual'), ...trackers }
     this.#withoutSession = {
       latest: context.guarantee === 'commit-wait' ? jobMode(byDefault) : byDefault,
       'commit-wait': commitWaitMode(byDefault, commitWaitFences),

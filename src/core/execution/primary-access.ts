@@ -4,11 +4,11 @@
  */
 
 import type { ConnectionWait } from '../fairness/connection-wait.ts'
+import type { Caller } from '../fairness/fair-queue.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { Node } from '../node/node.ts'
 import type { Unsubscribe } from '../node/node-list.ts'
 import type { Position } from '../position/position.ts'
-import type { Mode } from '../seam/mode.ts'
 import { settleWithin } from '../time/settle-within.ts'
 import { untilAborted } from '../time/until-aborted.ts'
 import { acquireFrom } from './acquire-from.ts'
@@ -24,9 +24,17 @@ import { SlowAddress } from './slow-address.ts'
 /** The search for the primary fails after this many connections that lead to another server. */
 const MAX_TRIES = 3
 
+/** The part of a `Mode` that matters here. */
+export interface PrimaryUser {
+  /** Whose turn a request takes in a queue. Default: all requests share one line. */
+  readonly caller?: Caller
+  /** Returns a promise if the known primary may be outdated, while all servers are asked. Never rejects. */
+  findLaterPrimary?(): Promise<void> | undefined
+}
+
 export interface PrimaryWait extends Omit<ConnectionWait, 'leftMs'> {
-  /** If it knows of a newer primary than this process, that one is looked for first. Its caller is the default `caller`. */
-  readonly mode?: Mode | undefined
+  /** Its caller is the default `caller`. */
+  readonly mode?: PrimaryUser | undefined
   /** Knows how much of the user's connection timeout the request has used already. */
   readonly retry?: FailoverRetry
 }
@@ -191,7 +199,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
    * Returns a promise until that is done: see `regions/region-rows.ts`.
    */
   #announceTimeline({ writes }: L): Promise<void> | undefined {
-    return writes === undefined ? undefined : this.#context.regions?.ownLog.begin(writes)
+    return writes === undefined ? undefined : this.#context.announceTimeline?.(writes)
   }
 
   /** Resolves when the chosen server's timeline has its new number, or after a poll's timeout. All callers share one wait. */

@@ -61,8 +61,8 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
 
   /** `undefined`: the log is never read. Commit wait offloads by other means, so it needs the option. */
   static for<L extends Lease, N extends EngineNode<L>>(context: ExecutionContext<L, N>): LogFollower<L, N> | undefined {
-    const { latestByTable, engine, inSync } = context
-    return (latestByTable ?? (engine.readLog !== undefined && inSync === undefined)) ? new LogFollower(context) : undefined
+    const { latestByTable, engine, commitWaitMs } = context
+    return (latestByTable ?? (engine.readLog !== undefined && commitWaitMs === undefined)) ? new LogFollower(context) : undefined
   }
 
   private constructor(context: ExecutionContext<L, N>) {

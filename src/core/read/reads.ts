@@ -1,27 +1,16 @@
 /** Runs reads for engines that send with promises. `reading.ts` has the order of a read. */
 
-import { type OwnValue, readOwn } from '../../modes/caches/own-values.ts'
-import { isQuorum } from '../../modes/quorum/quorum.ts'
-import type { Session } from '../../modes/sessions/session/session.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import { FailoverRetry } from '../execution/failover-retry.ts'
 import type { Caller } from '../fairness/fair-queue.ts'
 import { isReadPool, READ_POOL } from '../fairness/pool-shares.ts'
 import { ReadBacklog } from '../fairness/read-backlog.ts'
 import type { Node } from '../node/node.ts'
-import { isTokenless } from '../position/guarantee.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { Run } from '../routing/read-cost.ts'
 import type { CachedResult } from '../seam/cached-result.ts'
 import type { ReadAnswer, ReadForm } from '../seam/read-form.ts'
-import { needsWithoutSession } from '../seam/read-needs.ts'
-import type { ReadOptions } from '../seam/read-options.ts'
-import { NotServedError } from '../walk/not-served-error.ts'
 import { Reading, type ReadingParts, type WantedRead } from './reading.ts'
-
-const WITHOUT_PRIMARY =
-  'the primary is not available, so a replica has served a GET that has credentials and no token. Its reads may be stale, and ' +
-  "their outcomes say 'eventual'. To make such reads fail instead, give the middleware guarantee: 'latest'"
 
 /** Runs several reads on one connection, and releases it. Throws a `Reroute` when another node should serve them. */
 export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fence) => Promise<R>
@@ -35,7 +24,6 @@ export type SendRead<L extends Lease, R> = (lease: L, node: Node, form: ReadForm
 
 /** Either a single statement (`send`), or several statements on one connection (`attempt`). */
 export interface Read<L extends Lease, R> extends WantedRead {
-  readonly options: ReadOptions<R>
   readonly send?: SendRead<L, R>
   readonly attempt?: ReadAttempt<L, R>
 }
@@ -102,31 +90,24 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   run<R>(read: Read<L, R>): Promise<R> {
     const { inFlight, latest, context } = this.#parts
     const inProgress = inFlight.size + latest.waitingCount + context.router.waits.size
-    return this.backlog.applies(inProgress) ? this.#runInBacklog(read) : this.#runByNeeds(read)
+    return this.backlog.applies(inProgress) ? this.#runInBacklog(read) : this.#runNow(read)
   }
 
   /** Transactions and streams may wait for another read, so they must not hold its place. */
   #runInBacklog<R>(read: Read<L, R>): Promise<R> {
     const { mode, isTransaction, options } = read
-    if (isTransaction || options.isStream) return this.#runByNeeds(read)
+    if (isTransaction || options.isStream) return this.#runNow(read)
 
     return this.backlog.run(mode.caller ?? lineOf(read), options.signal, backlogMs => {
       read.backlogMs = backlogMs
-      return this.#runByNeeds(read)
+      return this.#runNow(read)
     })
   }
 
-  /** Runs a read from the session cache, or from any replica while there is no primary, where its needs allow that. */
-  #runByNeeds<R>(read: Read<L, R>): Promise<R> {
-    const { session, needs } = read
-    const { own } = read.options
+  #runNow<R>(read: Read<L, R>): Promise<R> {
     const { failover } = this.#parts
     if (failover.limitMs > 0) read.retry ??= new FailoverRetry(failover)
-
-    // No value in the session cache is known to show the commits of others.
-    const usesCache = session !== undefined && own !== undefined && !isTokenless(needs.guarantee)
-    const reading = usesCache ? this.#readOwn(session, own, read) : this.read(read)
-    return needs.fallsBack ? reading.catch(error => this.#fallBack(read, error)) : reading
+    return read.mode.wrapRead?.<R>(read, cached => this.read(read, cached)) ?? this.read(read)
   }
 
   /** Starts a read over on the next primary, with a new fence and without its cached value. Otherwise rejects with `error`. */
@@ -137,25 +118,6 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     await waiting
     // A new primary may still lack what the read has waited for at its start.
     return read.mode.whenReady('read', read.options.signal, () => this.read(read))
-  }
-
-  #readOwn<R>(session: Session, own: OwnValue<R>, read: Read<L, R>): Promise<R> {
-    const { signal, scopes, ladder = session.ladder ?? this.#parts.context.ladder } = read.options
-    const isAlone = signal !== undefined || ladder.some(isQuorum)
-    const load = async (cached?: CachedResult<R>) => ({ result: await this.read(read, cached), outcome: read.outcome! })
-    return readOwn({ session, own, scopes, read: load, signal, isAlone }, this.#parts.context)
-  }
-
-  /**
-   * Retries a read without a fence while there is no primary (`ReadNeeds.fallsBack`). A full pool is no reason: the primary is
-   * healthy, and a plain pool would show no stale rows.
-   */
-  async #fallBack<R>(read: Read<L, R>, error: unknown): Promise<R> {
-    if (!(error instanceof NotServedError) || this.#parts.context.cluster.writable) throw error
-
-    const result = await this.read(Object.assign(read, { needs: needsWithoutSession('eventual') }))
-    read.session!.warn(WITHOUT_PRIMARY)
-    return result
   }
 }
 

@@ -8,23 +8,24 @@
  * A mode holds no decision: a session's guarantee and the option `useReplicas` may change between two calls.
  */
 
-import type { Session } from '../../modes/sessions/session/session.ts'
+import type { Outcome } from '../events/outcome.ts'
 import type { Lease } from '../execution/engine.ts'
-import type { Caller } from '../fairness/fair-queue.ts'
+import type { PrimaryUser } from '../execution/primary-access.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { Requester } from '../walk/requester.ts'
+import type { CachedResult } from './cached-result.ts'
 import type { CommitTracker } from './commit-tracker.ts'
 import type { Consequences } from './consequences.ts'
 import type { ReadFacts, ReadNeeds } from './read-needs.ts'
 import type { RouteOptions } from './read-options.ts'
 import type { ReadTracker } from './read-tracker.ts'
-import type { WriteOptions } from './write-options.ts'
+import type { PlainWriteOptions } from './write-options.ts'
 
 /** What a request is about to do. An `eventual-read` has opted out of every guarantee. */
 export type Purpose = 'write' | 'read' | 'eventual-read'
 
-export interface Mode {
+export interface Mode extends PrimaryUser {
   /** Whether a request may start at once. It then skips {@link whenReady}, which would need a function for it. */
   isReady(purpose: Purpose): boolean
   /** Runs `work` as soon as the request may start. */
@@ -37,20 +38,18 @@ export interface Mode {
   /** The position that a server must have reached to serve the read. Returns a promise only if a server must be asked first. */
   fence(read: ModeRead, ladder: Ladder): Fence | Promise<Fence>
 
+  /** Stands around a whole read, to serve it from a cache or to run it again with lower needs. Default: it runs once. */
+  wrapRead?<R>(read: ModeRead, run: RunRead<R>): Promise<R>
   /** `undefined`: the read depends on no earlier statement, and no later one depends on it. */
   trackRead?(read: ModeRead): ReadTracker | undefined
   /** For a single statement on the primary. `undefined`: nobody needs its position, or waits for it. */
-  trackCommit?<R>(options: WriteOptions<R>, consequences: Consequences): CommitTracker<R> | undefined
+  trackCommit?<R>(options: PlainWriteOptions, consequences: Consequences): CommitTracker<R> | undefined
 
   /** The fence of a read that goes to the primary without a ladder. Computing it may report a lost write. Default: none. */
   fenceOnPrimary?(signal: AbortSignal | undefined): Fence | Promise<Fence>
-  /** Returns a promise if the known primary may be outdated, while all servers are asked. Never rejects. */
-  findLaterPrimary?(): Promise<void> | undefined
   /** Releases a connection to the primary and throws, if the request must wait again before it may use that server. */
   checkPrimary?(lease: Lease): void
 
-  /** Whose turn a request takes in a queue. Default: all requests share one line. */
-  readonly caller?: Caller
   /** What the reads of one request share. Default: `RouteOptions.requester`. */
   readonly requester?: Requester
   /** Whether the statement belongs to an HTTP request that has not ended. Default false. */
@@ -63,15 +62,19 @@ export interface Mode {
   readonly boundsEveryRead?: boolean
   /** See `ReadTracker.dropsFloorOnSilence`. Default false. */
   readonly dropsFloorOnSilence?: boolean
-  readonly session?: Session
 }
 
 /** A read as its mode sees it. */
 export interface ModeRead {
   readonly mode: Mode
-  readonly session: Session | undefined
-  readonly needs: ReadNeeds
+  /** A mode may lower them before it runs the read again. */
+  needs: ReadNeeds
   readonly options: RouteOptions
   /** The read only chooses the connection of a transaction, which judges its own reads. */
   readonly isTransaction?: boolean
+  /** Set when the read has been served. */
+  outcome?: Outcome
 }
+
+/** Routes and sends a read. A rung may serve `cached` instead. */
+export type RunRead<R> = (cached?: CachedResult<R>) => Promise<R>

@@ -1,8 +1,5 @@
 /** What a caller can say about one read. */
 
-import type { OwnValue } from '../../modes/caches/own-values.ts'
-import type { Bookmark } from '../../modes/order/bookmark.ts'
-import type { Session } from '../../modes/sessions/session/session.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { Node } from '../node/node.ts'
@@ -37,11 +34,6 @@ export interface RouteOptions {
   readonly onServed?: ((outcome: Outcome, durationMs: number) => void) | undefined
   /** @internal See `ReadRequest.isUncounted`. */
   readonly isUncounted?: boolean
-  /**
-   * @internal The caller whose reads must not go backwards (`order/callers.ts`). Default: the session, if it has commit
-   * wait.
-   */
-  readonly bookmark?: Bookmark | undefined
   /** @internal Stands for the request of a read without a session. */
   readonly requester?: Requester | undefined
   /** @internal Takes over the slot of a moved read that goes on using the primary after it is accepted. */
@@ -56,8 +48,6 @@ export interface RouteOptions {
   readonly share?: Share | undefined
   /** @internal Set if one of the two pools has sent the read. */
   readonly side?: 'primary' | 'replica' | undefined
-  /** @internal For a lag check: the session whose replica should answer, although the check ignores that session's writes. */
-  readonly lagCheckOf?: Session | undefined
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
   /** @internal The connection is for a cursor, whose rows reach the caller as they come. */
@@ -66,9 +56,4 @@ export interface RouteOptions {
   readonly usesClock?: boolean | undefined
   /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */
   readonly serverBehind?: ((node: Node) => Source) | undefined
-}
-
-export interface ReadOptions<R> extends RouteOptions {
-  /** Lets the session cache serve the read with the user's own recent value. For sessions only. */
-  readonly own?: OwnValue<R> | undefined
 }

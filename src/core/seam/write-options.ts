@@ -1,7 +1,3 @@
-/** What an engine tells the core about a statement on the primary, and what it hears back while the statement runs. */
-
-import type { OwnValue } from '../../modes/caches/own-values.ts'
-import type { Bookmark } from '../../modes/order/bookmark.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
 import type { Lease } from '../execution/engine.ts'
@@ -12,7 +8,7 @@ import type { WritePolicy } from '../routing/write-policy.ts'
 import type { Consequences } from './consequences.ts'
 import type { ReadNeeds } from './read-needs.ts'
 
-export interface WriteOptions<R, L extends Lease = Lease> {
+export interface PlainWriteOptions<L extends Lease = Lease> {
   /**
    * The connection to the primary on which the write must run. The caller already holds it and keeps using it, so the lease's
    * `release` must keep the connection open. Default: any connection to the primary.
@@ -27,8 +23,6 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly writePolicy?: WritePolicy | undefined
   /** The only scopes (keys, objects or tables) that the write touches. Default: it may touch everything. */
   readonly scopes?: readonly ScopeId[] | undefined
-  /** Puts the rows that the write returns into the session cache, for the same user's next reads. For sessions only. */
-  readonly own?: OwnValue<R> | undefined
   /** Set if the statement is a read. It then has a fence and an outcome. */
   readonly read?: PrimaryReadOptions | undefined
   /** @internal Default: those of a plain write, or of a plain read if `read` is set. */
@@ -37,8 +31,6 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly handler?: WriteHandler | undefined
   /** @internal The pool that the connection counts for, where two pools share the primary. */
   readonly share?: Share | undefined
-  /** @internal See `RouteOptions.bookmark`. */
-  readonly bookmark?: Bookmark | undefined
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
 }

@@ -7,7 +7,6 @@ import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import { noteRead, type PrimaryRead } from '../read/read-on-primary.ts'
-import { NO_FENCE } from '../routing/fence.ts'
 import { needsWithoutSession } from '../seam/read-needs.ts'
 import type { Step } from './transaction-steps.ts'
 import type { StepTracker } from './transaction-tracker.ts'
@@ -79,12 +78,12 @@ export class TransactionReads {
   primaryReadOf({ guarantee, reason = this.#reason ?? 'transaction' }: Step): PrimaryRead {
     const needs = needsWithoutSession('eventual', { guarantee })
     const fallback = FALLBACK_OF[reason]
-    return { session: undefined, node: this.#node, fence: NO_FENCE, doubts: 0, fallback, reroutes: 0, reason, needs }
+    return { node: this.#node, fallback, reroutes: 0, reason, needs }
   }
 
   #countRead(step: Step): Outcome {
     const { cluster } = this.#context
-    if (this.#routed === undefined) return noteRead(this.primaryReadOf(step), undefined, cluster)
+    if (this.#routed === undefined) return noteRead(this.primaryReadOf(step), cluster)
 
     const outcome = this.nextOutcome(this.#routed)
     publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))

@@ -40,7 +40,6 @@ export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
   /** See `Executor.begin`. */
   async begin<K extends L>(mode: Mode, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
     const { context, inFlight } = this.#parts
-    const { session } = mode
     const onPrimary = (leased: NodeLease<L>) => new Transaction(this.#parts, link, keepLease(leased, link, inFlight))
     if (!options.readOnly || mode.isPrimaryOnly) return onPrimary(await this.#primaryToWrite(mode, options))
 
@@ -61,9 +60,9 @@ export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
     }
     let releaseSlot: (() => void) | undefined
     const routing: RouteOptions = { ...options, onMoved: release => (releaseSlot = release) }
-    const { result, outcome } = await this.#route({ mode, session, needs, options: routing, attempt, isUncounted: true })
+    const { result, outcome } = await this.#route({ mode, needs, options: routing, attempt })
 
-    const read = { mode, session, needs, options }
+    const read = { mode, needs, options }
     return new Transaction(this.#parts, link, result, {
       outcome,
       read,

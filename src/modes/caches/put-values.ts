@@ -3,13 +3,13 @@
 import { publish } from '../../core/events/events.ts'
 import type { Outcome } from '../../core/events/outcome.ts'
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
-import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import { isTokenless } from '../../core/position/guarantee.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
 import { type Ladder, rulesOf } from '../../core/routing/ladder.ts'
 import type { ReadFacts } from '../../core/seam/read-needs.ts'
 import { describeError } from '../../core/support/describe-error.ts'
 import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
+import type { ModeContext } from '../mode-context.ts'
 import { fenceOf } from '../sessions/fences/fence-of.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { allWrites, neededBy } from '../sessions/token/history.ts'
@@ -18,7 +18,7 @@ import { deepCopy } from './deep-copy.ts'
 import { asRows, isNewEnough, noteHit, publishCacheUse } from './own-values.ts'
 import { type KeptValue, sessionCache } from './session-cache.ts'
 
-type Context = ExecutionContext<Lease, EngineNode<Lease>>
+type Context = ModeContext<Lease, EngineNode<Lease>>
 
 interface CachedRead extends ReadFacts {
   readonly ladder?: Ladder | undefined

@@ -1,20 +1,20 @@
 /** The fence of a read with commit wait: a recent position of the primary (`recent-fences.ts`), or else that of `latest`. */
 
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
-import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import { fenceAt, type LatestFences } from '../../core/latest/latest-fences.ts'
 import { Position } from '../../core/position/position.ts'
-import type { WantedRead } from '../../core/read/read-request.ts'
 import { admits, entriesOf, type Fence, opens, positionOf, splitPosition } from '../../core/routing/fence.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
+import type { ModeRead } from '../../core/seam/mode.ts'
+import type { ModeContext } from '../mode-context.ts'
 import type { Fences } from '../sessions/fences/fences.ts'
 import { latestWithOwn } from '../sessions/fences/latest-with-own.ts'
 import type { Session } from '../sessions/session/session.ts'
 import type { RecentFence, RecentFences } from './recent-fences.ts'
 
 interface Parts {
-  readonly context: ExecutionContext<Lease, EngineNode>
+  readonly context: ModeContext<Lease, EngineNode>
   readonly latest: LatestFences<Lease, EngineNode>
   readonly fences: Fences
   /** `undefined`: commit wait is not configured. */
@@ -29,7 +29,7 @@ export class CommitWaitFences {
   }
 
   /** For a read without a session. */
-  of(read: WantedRead, ladder: Ladder): Fence | Promise<Fence> {
+  of(read: ModeRead, ladder: Ladder): Fence | Promise<Fence> {
     return this.#recentFence() ?? this.#parts.latest.of(read, ladder)
   }
 
@@ -41,7 +41,7 @@ export class CommitWaitFences {
    * The session stays uncertain, and so does any token that it issues. A later read that relies on tokens, in this request or
    * on another route, therefore still asks the primary before it trusts a lagging replica.
    */
-  ofSession(session: Session, read: WantedRead, ladder: Ladder): Fence | Promise<Fence> {
+  ofSession(session: Session, read: ModeRead, ladder: Ladder): Fence | Promise<Fence> {
     const { scopes, signal } = read.options
     const own = this.#parts.fences.of(session, scopes, signal, !this.#mustSettle(session))
     const join = (fence: Fence) =>

@@ -1,8 +1,8 @@
 /** The modes of statements without a session, where the database's guarantee is commit wait. Each changes the default. */
 
-import { withoutDegrading } from '../../core/read/read-request.ts'
 import type { Mode } from '../../core/seam/mode.ts'
 import { needsWithoutSession } from '../../core/seam/read-needs.ts'
+import { withoutDegrading } from '../strategies/with-primary.ts'
 import type { CommitWaitFences } from './commit-wait-fences.ts'
 
 /** A read sees every write that was acknowledged with commit wait. */

@@ -21,7 +21,7 @@ interface Parts extends HealthContext {
   readonly pollTimeoutMs: number
 }
 
-/** What `ExecutionContext` needs to know of commit wait. */
+/** What `ModeContext` needs to know of commit wait. */
 export function commitWaitParts<N>(
   commitWaitMs: number | undefined,
   entries: EntryBoard<N> | undefined,

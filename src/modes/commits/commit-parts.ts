@@ -1,12 +1,12 @@
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
-import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import type { CommitWait } from '../commit-wait/commit-wait.ts'
+import type { ModeContext } from '../mode-context.ts'
 import type { Callers } from '../order/callers.ts'
 import type { Commits } from './commits.ts'
 
 /** What the commit trackers of one database share. */
 export interface CommitParts {
-  readonly context: ExecutionContext<Lease, EngineNode>
+  readonly context: ModeContext<Lease, EngineNode>
   readonly commits: Commits
   readonly callers: Callers
   /** `undefined`: commit wait is not configured. */

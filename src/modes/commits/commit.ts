@@ -1,12 +1,12 @@
 /** Who takes part in the commit of one transaction, and what its answer waits for. */
 
-import { policyOf } from '../../core/execution/execution-context.ts'
 import type { Position } from '../../core/position/position.ts'
 import type { WritePolicy } from '../../core/routing/write-policy.ts'
 import type { Consequences } from '../../core/seam/consequences.ts'
 import { keepWritten } from '../caches/own-values.ts'
 import type { KeptValue, KeptWrite } from '../caches/session-cache.ts'
 import { waitsWith } from '../commit-wait/commit-wait.ts'
+import { policyOf } from '../mode-context.ts'
 import type { Session } from '../sessions/session/session.ts'
 import type { CommitParts } from './commit-parts.ts'
 

@@ -2,13 +2,13 @@
 
 import { publish } from '../../core/events/events.ts'
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
-import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../../core/execution/position-of-writer.ts'
 import type { Node } from '../../core/node/node.ts'
 import { MAX_OFFSET, Position } from '../../core/position/position.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
 import type { WritePolicy } from '../../core/routing/write-policy.ts'
 import { settleWithin } from '../../core/time/settle-within.ts'
+import type { ModeContext } from '../mode-context.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { acknowledge, isReportedAsFailed, throwUnreached } from './acknowledgement.ts'
@@ -30,9 +30,9 @@ export interface SentCommit {
 const RETRY_MS = 50
 
 export class Commits {
-  readonly #context: ExecutionContext<Lease, EngineNode>
+  readonly #context: ModeContext<Lease, EngineNode>
 
-  constructor(context: ExecutionContext<Lease, EngineNode>) {
+  constructor(context: ModeContext<Lease, EngineNode>) {
     this.#context = context
   }
 

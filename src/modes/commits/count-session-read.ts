@@ -1,12 +1,12 @@
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import { publish } from '../../core/events/events.ts'
 import type { Outcome } from '../../core/events/outcome.ts'
-import { noteRead } from '../../core/read/read-on-primary.ts'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
 import type { TransactionReads } from '../../core/transaction/transaction-reads.ts'
 import type { Step } from '../../core/transaction/transaction-steps.ts'
 import { fenceOf } from '../sessions/fences/fence-of.ts'
 import type { Session } from '../sessions/session/session.ts'
+import { noteSessionRead } from '../sessions/session-read-on-primary.ts'
 
 /** Counts a session's read on a kept connection, and tells the session its outcome. */
 export function countSessionRead(session: Session, step: Step, reads: TransactionReads, cluster: Cluster): Outcome {
@@ -15,7 +15,8 @@ export function countSessionRead(session: Session, step: Step, reads: Transactio
   const isOutdated = routed?.reason !== undefined && routed.guarantee !== 'eventual' && session.causal.lacksAbroad
   if (routed === undefined || isOutdated) {
     const needs = session.needsOf({ guarantee: step.guarantee })
-    return noteRead({ ...reads.primaryReadOf(step), session, fence: knownFenceOf(session, cluster), needs }, undefined, cluster)
+    const fence = knownFenceOf(session, cluster)
+    return noteSessionRead({ ...reads.primaryReadOf(step), session, fence, doubts: 0, needs }, undefined, cluster)
   }
 
   const outcome = reads.nextOutcome(routed)

@@ -16,12 +16,12 @@
 
 import type { Outcome } from '../../core/events/outcome.ts'
 import type { Position } from '../../core/position/position.ts'
-import { noteLackingRead } from '../../core/read/read-on-primary.ts'
 import type { StatementFacts, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.ts'
 import type { SentStep, StepEffect, StepTracker } from '../../core/transaction/transaction-tracker.ts'
 import type { Bookmark, Seen } from '../order/bookmark.ts'
 import { orderBookmarkOf, requestSourceOf } from '../order/request-order.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'
+import { noteLackingRead } from '../sessions/session-read-on-primary.ts'
 import { countSessionRead } from './count-session-read.ts'
 import type { KeptConnection } from './kept-connection.ts'
 import { type SessionStep, showsData } from './session-step.ts'

@@ -7,12 +7,14 @@ import type { TransactionState } from '../../core/transaction/transaction.ts'
 import type { Step } from '../../core/transaction/transaction-steps.ts'
 import type { SentStep, StepTracker, TransactionTracker } from '../../core/transaction/transaction-tracker.ts'
 import type { KeptValue } from '../caches/session-cache.ts'
+import type { ReadInOrder } from '../options.ts'
 import type { Bookmark } from '../order/bookmark.ts'
 import { isBoundToRequest, RequestRead, requestBookmarkOf } from '../order/request-order.ts'
 import { fenceOf } from '../sessions/fences/fence-of.ts'
 import { optInOf } from '../sessions/session/request-needs.ts'
 import type { Session } from '../sessions/session/session.ts'
 import type { SessionGate } from '../sessions/session-gate.ts'
+import { sessionOfMode } from '../sessions/session-of.ts'
 import { type CommitParts, holdsEveryCommit } from './commit-parts.ts'
 import { KeptConnection } from './kept-connection.ts'
 import { type SessionStep, showsData } from './session-step.ts'
@@ -24,9 +26,9 @@ class TrackedTransaction implements TransactionTracker {
   readonly isBoundToRequest: boolean
 
   constructor(parts: CommitParts, transaction: TransactionState) {
-    const read = transaction.route?.read
+    const read: ReadInOrder | undefined = transaction.route?.read
     this.connection = new KeptConnection(parts, transaction)
-    this.connection.bookmark = read?.options.bookmark ?? read?.session?.bookmark
+    this.connection.bookmark = read?.options.bookmark ?? sessionOfMode(read?.mode)?.bookmark
     this.isBoundToRequest = read !== undefined && isBoundToRequest(read)
   }
 
@@ -59,8 +61,9 @@ export class TrackedTransactions {
 
   /** See `TransactionContext.track`. With a token store every transaction is tracked, because `db.shareWrites()` waits for them. */
   readonly track = (transaction: TransactionState, step?: SessionStep): TransactionTracker | undefined => {
-    const read = transaction.route?.read
-    const hasCaller = (step?.session ?? read?.session ?? read?.options.bookmark) !== undefined || step?.side === 'replica'
+    const read: ReadInOrder | undefined = transaction.route?.read
+    const hasCaller =
+      (step?.session ?? sessionOfMode(read?.mode) ?? read?.options.bookmark) !== undefined || step?.side === 'replica'
     const mayWait = step?.writePolicy !== undefined || holdsEveryCommit(this.#parts)
     const isTracked = hasCaller || mayWait || this.#parts.context.pendingShares !== undefined
     return isTracked ? new TrackedTransaction(this.#parts, transaction) : undefined

@@ -14,11 +14,10 @@
  */
 
 import { NoPrimaryError } from '../../core/execution/errors.ts'
-import { policyOf } from '../../core/execution/execution-context.ts'
 import { sourceOf } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
 import { isLater } from '../../core/position/timeline.ts'
-import { needsPosition, noteRead } from '../../core/read/read-on-primary.ts'
+import { noteRead } from '../../core/read/read-on-primary.ts'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
 import { COMMITTED, type WritePolicy } from '../../core/routing/write-policy.ts'
 import type { CommitTracker, WriteAttempt } from '../../core/seam/commit-tracker.ts'
@@ -26,23 +25,25 @@ import type { Consequences } from '../../core/seam/consequences.ts'
 import type { Mode } from '../../core/seam/mode.ts'
 import type { ReadNeeds } from '../../core/seam/read-needs.ts'
 import type { Sent, WritePlan } from '../../core/seam/sent.ts'
-import type { WriteOptions } from '../../core/seam/write-options.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import { primaryReasonFor } from '../../core/walk/outcome-of.ts'
 import { refuseRead } from '../../core/write/refuse-read.ts'
 import { keepWritten } from '../caches/own-values.ts'
 import type { KeptWrite } from '../caches/session-cache.ts'
 import { waitsWith } from '../commit-wait/commit-wait.ts'
+import { policyOf } from '../mode-context.ts'
+import type { WriteOptions } from '../options.ts'
 import type { Bookmark, Seen } from '../order/bookmark.ts'
 import { orderBookmarkOf } from '../order/request-order.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'
 import type { Session } from '../sessions/session/session.ts'
+import { needsPosition, noteSessionRead } from '../sessions/session-read-on-primary.ts'
 import { type CommitParts, holdsEveryCommit } from './commit-parts.ts'
 
 /** `Mode.trackCommit` for the modes without a session. An option of the statement or of the database may call for a tracker. */
 export function trackWithoutSession(parts: CommitParts): NonNullable<Mode['trackCommit']> {
   return function (this: Mode, options, consequences) {
-    const { writePolicy, bookmark, read } = options
+    const { writePolicy, bookmark, read }: WriteOptions<unknown> = options
     const isTracked = writePolicy !== undefined || bookmark !== undefined || read?.side === 'replica' || holdsEveryCommit(parts)
     return isTracked ? new TrackedWrite(parts, { mode: this, session: undefined, options, consequences }) : undefined
   }
@@ -216,10 +217,13 @@ export class TrackedWrite<R> implements CommitTracker<R> {
 
     if (options.read !== undefined && needs !== undefined) {
       const { fallback, reason } = options.read
-      const read = { session, node, fence: this.#fence, walEnd: this.#walEnd, doubts: this.#doubts, fallback, reason, needs }
+      const read = { node, fence: this.#fence, walEnd: this.#walEnd, doubts: this.#doubts, fallback, reason, needs }
       // Behind a pooler, every read brings a position along. See `needsPosition` for why the primary pool must not keep it.
       const isUnwanted = reason === 'primary-pool' && !this.#isCaptured
-      const outcome = noteRead(read, isUnwanted ? undefined : captured, cluster)
+      const outcome =
+        session === undefined
+          ? noteRead(read, cluster)
+          : noteSessionRead({ ...read, session }, isUnwanted ? undefined : captured, cluster)
       options.handler?.onServed?.(outcome, options.isStream ? 0 : clock.now() - sentAt)
     }
 

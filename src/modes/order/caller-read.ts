@@ -4,14 +4,15 @@
  * **Leaving the primary takes a wait.** Under steady writes, each read there raises the ceiling, and no replica ever has
  * it at once. So a caller with many consecutive reads waits once for a replica. A caller that often needs the primary does not.
  */
+
 import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
-import type { WantedRead } from '../../core/read/read-request.ts'
 import { entriesOf, type Fence, splitPosition } from '../../core/routing/fence.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { FenceChange, Walk } from '../../core/walk/walk.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
+import type { ReadInOrder } from '../options.ts'
 import { type Bookmark, neededOn } from './bookmark.ts'
 import type { BoundRead, Callers, OrderedRead } from './callers.ts'
 
@@ -22,12 +23,12 @@ export class CallerRead implements OrderedRead {
   readonly bookmark: Bookmark
   readonly #context: CommitWaitContext
   readonly #callers: Callers
-  readonly #wanted: WantedRead
+  readonly #wanted: ReadInOrder
   readonly #read: BoundRead
   /** The replica that the caller leaves only to spread the load. */
   #leaves: Node | undefined
 
-  constructor(context: CommitWaitContext, callers: Callers, bookmark: Bookmark, wanted: WantedRead) {
+  constructor(context: CommitWaitContext, callers: Callers, bookmark: Bookmark, wanted: ReadInOrder) {
     const { needs, options } = wanted
     const isBound = needs.guarantee === 'commit-wait' || (needs.guarantee !== 'latest' && options.bookmark !== undefined)
 

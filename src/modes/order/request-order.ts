@@ -32,12 +32,13 @@ import type { Node } from '../../core/node/node.ts'
 import type { Source } from '../../core/node/source.ts'
 import { Position } from '../../core/position/position.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
-import type { Ladders, WantedRead } from '../../core/read/read-request.ts'
 import { entriesOf, type Fence, opens, splitPosition } from '../../core/routing/fence.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
 import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../../core/routing/primary.ts'
+import type { ModeRead } from '../../core/seam/mode.ts'
 import type { FenceChange, Raise, Walk } from '../../core/walk/walk.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
+import type { ReadInOrder } from '../options.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { type Bookmark, neededOn, type Seen } from './bookmark.ts'
 import type { BoundRead, Callers, OrderedRead } from './callers.ts'
@@ -45,8 +46,8 @@ import type { Pace } from './pace.ts'
 import { LastingBookmark } from './read-pool-bookmarks.ts'
 
 interface Parts {
-  readonly context: CommitWaitContext & Ladders
-  readonly latest: { readonly callers: Callers }
+  readonly context: CommitWaitContext
+  readonly callers: Callers
 }
 
 const QUERY_EVERY_MS = 1_000
@@ -144,17 +145,21 @@ export function requestSourceOf(source: Source): Source {
 }
 
 /** Whether a read must see what its request has seen. A `latest` read does so anyway. */
-export function isBoundToRequest(read: WantedRead, ladder = read.mode.ladder(read)): boolean {
+export function isBoundToRequest(read: ModeRead, ladder = read.mode.ladder(read)): boolean {
   const { needs, options } = read
   if (needs.guarantee !== 'read-your-writes' || options.scopes !== undefined || options.on === 'replica') return false
   return ladder.some(fallsBackToPrimary)
 }
 
 /** Begins a read that the ladder routes. `undefined`: it neither binds nor is bound. */
-export function beginRequestRead(read: WantedRead, { context, latest }: Parts): RequestRead | undefined {
+export function beginRequestRead(
+  read: ReadInOrder,
+  session: Session | undefined,
+  { context, callers }: Parts,
+): RequestRead | undefined {
   const { side, share, scopes, on, lagCheckOf } = read.options
   const guarantee = lagCheckOf === undefined ? read.needs.guarantee : undefined
-  const bookmark = orderBookmarkOf(lagCheckOf ?? read.session, { side, share, scopes, guarantee }, latest.callers)
+  const bookmark = orderBookmarkOf(lagCheckOf ?? session, { side, share, scopes, guarantee }, callers)
   if (bookmark === undefined) return undefined
 
   const ladder = read.mode.ladder(read)
@@ -163,9 +168,9 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
 
   if (bookmark instanceof LastingBookmark) {
     const isBound = on !== 'replica' && ladder.some(fallsBackToPrimary)
-    return new RequestRead(context, latest.callers, bookmark, isBound, bookmark)
+    return new RequestRead(context, callers, bookmark, isBound, bookmark)
   }
-  return new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, ladder), lagCheckOf?.bookmark)
+  return new RequestRead(context, callers, bookmark, isBoundToRequest(read, ladder), lagCheckOf?.bookmark)
 }
 
 /**

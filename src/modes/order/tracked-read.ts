@@ -11,34 +11,38 @@ import type { Outcome } from '../../core/events/outcome.ts'
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import type { Node } from '../../core/node/node.ts'
 import { type Source, sourceOf } from '../../core/node/source.ts'
-import type { ReadingParts, WantedRead } from '../../core/read/read-request.ts'
 import type { Fence } from '../../core/routing/fence.ts'
 import type { Attempt, Pass } from '../../core/seam/attempt.ts'
 import type { ReadAnswer, ReadForm } from '../../core/seam/read-form.ts'
 import type { ReadTracker } from '../../core/seam/read-tracker.ts'
 import type { Restart, Walk } from '../../core/walk/walk.ts'
 import { reasonWithoutReplicas } from '../dry-run/replicas-off.ts'
+import type { ModeContext } from '../mode-context.ts'
+import type { ReadInOrder } from '../options.ts'
 import { enterRead, type SentRead, sentRead } from '../sessions/fences/sent-read.ts'
 import { freshnessOf } from '../sessions/freshness-of.ts'
+import type { Session } from '../sessions/session/session.ts'
+import { sessionRequest } from '../sessions/session-request.ts'
 import { CallerRead } from './caller-read.ts'
-import type { OrderedRead } from './callers.ts'
+import type { Callers, OrderedRead } from './callers.ts'
 import { beginRequestRead, type RequestRead } from './request-order.ts'
 
-type Parts<L extends Lease, N extends EngineNode<L>> = Pick<ReadingParts<L, N>, 'context' | 'latest'>
-
-/** `undefined`: the read depends on no earlier statement, and no later one depends on it. */
-export function trackerOf<L extends Lease, N extends EngineNode<L>>(
-  read: WantedRead,
-  parts: Parts<L, N>,
-): ReadTracker | undefined {
-  const { bookmark, lagCheckOf, side } = read.options
-  const hasCaller = (read.session ?? bookmark ?? lagCheckOf) !== undefined || side === 'replica'
-  return hasCaller || parts.context.useReplicas === false ? new TrackedRead(parts, read) : undefined
+export interface OrderParts {
+  readonly context: ModeContext<Lease, EngineNode>
+  readonly callers: Callers
 }
 
-class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTracker {
-  readonly #parts: Parts<L, N>
-  readonly #read: WantedRead
+/** `undefined`: the read depends on no earlier statement, and no later one depends on it. */
+export function trackerOf(read: ReadInOrder, session: Session | undefined, parts: OrderParts): ReadTracker | undefined {
+  const { bookmark, lagCheckOf, side } = read.options
+  const hasCaller = (session ?? bookmark ?? lagCheckOf) !== undefined || side === 'replica'
+  return hasCaller || parts.context.useReplicas === false ? new TrackedRead(parts, read, session) : undefined
+}
+
+class TrackedRead implements ReadTracker {
+  readonly #parts: OrderParts
+  readonly #read: ReadInOrder
+  readonly #session: Session | undefined
   readonly #ofCaller: CallerRead | undefined
   #ofRequest: RequestRead | undefined
   /** For a session: the last time that the read was sent. */
@@ -46,27 +50,30 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   /** Set only for an accepted answer, since a cached value may follow a failed attempt. */
   #seesAtLeast: SentRead['seesAtLeast']
 
-  constructor(parts: Parts<L, N>, read: WantedRead) {
-    const bookmark = read.options.bookmark ?? read.session?.bookmark
+  constructor(parts: OrderParts, read: ReadInOrder, session: Session | undefined) {
+    const bookmark = read.options.bookmark ?? session?.bookmark
 
     this.#parts = parts
     this.#read = read
-    this.#ofCaller = bookmark && new CallerRead(parts.context, parts.latest.callers, bookmark, read)
+    this.#session = session
+    this.#ofCaller = bookmark && new CallerRead(parts.context, parts.callers, bookmark, read)
   }
 
   get dropsFloorOnSilence(): boolean {
-    return this.#read.session?.causal.floors.leavesSilentPrimary === true
+    return this.#session?.causal.floors.leavesSilentPrimary === true
   }
 
   /** Makes the router prefer the servers that keep the order. */
   begin(walk: Walk): void {
+    if (this.#session !== undefined) walk.request = sessionRequest(walk.request, this.#session, this.#read, this.#parts.context)
+
     const { request } = walk
     this.#ofCaller?.prepare(request.fence)
-    this.#ofRequest = beginRequestRead(this.#read, this.#parts)
+    this.#ofRequest = beginRequestRead(this.#read, this.#session, this.#parts)
     request.order = this.#ofRequest
     request.prefers = this.#ofRequest?.prefers ?? this.#ofCaller?.bookmark
 
-    const regionWait = this.#read.session?.served.takeRegionWait()
+    const regionWait = this.#session?.served.takeRegionWait()
     if (regionWait !== undefined) Object.assign(walk, regionWait)
     if (this.#parts.context.useReplicas === false) this.#predict(walk)
   }
@@ -88,7 +95,7 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   }
 
   sending(node: Node, fence: Fence): ReadForm | undefined {
-    const { session } = this.#read
+    const session = this.#session
     const { cluster, clock } = this.#parts.context
     this.#sent = session && sentRead(session, node, fence, cluster, clock.now())
     return this.#sent?.form
@@ -100,7 +107,7 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
   }
 
   accepted(walk: Walk, { node, lease, source }: Pass<Lease>, answer: ReadAnswer<unknown>): void {
-    const { session, isTransaction } = this.#read
+    const session = this.#session
     const sent = this.#sent
     this.#seesAtLeast = sent?.seesAtLeast
     this.#ofCaller?.saw(source)
@@ -111,17 +118,17 @@ class TrackedRead<L extends Lease, N extends EngineNode<L>> implements ReadTrack
     if (isFromPrimary) walk.restoreFloor()
 
     // A transaction notes its own statements for the session.
-    if (isTransaction || session === undefined || sent === undefined) return
+    if (this.#read.isTransaction || session === undefined || sent === undefined) return
     enterRead(session, sent, answer)
     session.served.readFrom(sent.seesAtLeast, sent.staleMs)
   }
 
   served({ request }: Walk, outcome: Outcome): void {
-    const { session, needs } = this.#read
+    const session = this.#session
     if (session === undefined) return
 
     session.lastOutcome = outcome
-    session.served.degradeTo(freshnessOf(outcome, needs, request.fence, this.#seesAtLeast))
+    session.served.degradeTo(freshnessOf(outcome, this.#read.needs, request.fence, this.#seesAtLeast))
   }
 
   /** In a dry run: notes whether a replica would have served, given the read's fence and its request's earlier reads. */

@@ -7,20 +7,20 @@
  */
 
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
-import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import type { Admission } from '../../core/fairness/admission.ts'
 import type { Purpose } from '../../core/seam/mode.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
+import type { ModeContext } from '../mode-context.ts'
 import { PrimaryReplaced } from '../regions/primary-replaced.ts'
 import type { Fences } from './fences/fences.ts'
 import type { Session } from './session/session.ts'
 
 export class SessionGate {
-  readonly #context: ExecutionContext<Lease, EngineNode>
+  readonly #context: ModeContext<Lease, EngineNode>
   readonly #admission: Admission
   readonly #fences: Fences
 
-  constructor(context: ExecutionContext<Lease, EngineNode>, admission: Admission, fences: Fences) {
+  constructor(context: ModeContext<Lease, EngineNode>, admission: Admission, fences: Fences) {
     this.#context = context
     this.#admission = admission
     this.#fences = fences

@@ -1,35 +1,36 @@
 /** The mode of a session's statement. `session/request-needs.ts` decides which guarantee each of its reads gets. */
 
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
-import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import type { Caller } from '../../core/fairness/fair-queue.ts'
 import type { LatestFences } from '../../core/latest/latest-fences.ts'
-import { type WantedRead, withoutDegrading, withPrimaryLast } from '../../core/read/read-request.ts'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
 import type { CommitTracker } from '../../core/seam/commit-tracker.ts'
 import type { Consequences } from '../../core/seam/consequences.ts'
-import type { Mode, Purpose } from '../../core/seam/mode.ts'
+import type { Mode, ModeRead, Purpose, RunRead } from '../../core/seam/mode.ts'
 import type { ReadFacts, ReadNeeds } from '../../core/seam/read-needs.ts'
 import type { ReadTracker } from '../../core/seam/read-tracker.ts'
-import type { WriteOptions } from '../../core/seam/write-options.ts'
 import type { Requester } from '../../core/walk/requester.ts'
 import type { CommitWaitFences } from '../commit-wait/commit-wait-fences.ts'
 import type { CommitParts } from '../commits/commit-parts.ts'
 import { TrackedWrite } from '../commits/tracked-write.ts'
+import type { ModeContext } from '../mode-context.ts'
+import type { WriteOptions } from '../options.ts'
+import type { Callers } from '../order/callers.ts'
+import { trackerOf } from '../order/tracked-read.ts'
 import { checkArrived } from '../regions/primary-replaced.ts'
+import { withoutDegrading, withPrimaryLast } from '../strategies/with-primary.ts'
 import type { Fences } from './fences/fences.ts'
 import { latestWithOwn } from './fences/latest-with-own.ts'
+import { runSessionRead } from './run-session-read.ts'
 import type { Session } from './session/session.ts'
 import type { SessionGate } from './session-gate.ts'
 import { allSeen } from './token/history.ts'
 
-export type Trackers = Required<Pick<Mode, 'trackRead'>>
-
 export interface SessionModeParts {
-  readonly trackers: Trackers
+  readonly callers: Callers
   readonly commitParts: CommitParts
-  readonly context: ExecutionContext<Lease, EngineNode>
+  readonly context: ModeContext<Lease, EngineNode>
   readonly sessionGate: SessionGate
   readonly fences: Fences
   readonly latest: LatestFences<Lease, EngineNode>
@@ -82,14 +83,14 @@ export class SessionMode implements Mode {
   }
 
   /** The ladder ends with the primary if the read must not be refused. */
-  ladder({ options, needs }: WantedRead): Ladder {
+  ladder({ options, needs }: ModeRead): Ladder {
     const chosen = options.ladder ?? this.session.ladder ?? this.#parts.context.configuredLadder
     if (needs.replacesCommitWait && options.ladder === undefined) return withoutDegrading(chosen)
     return needs.primary === 'by-ladder' ? chosen : withPrimaryLast(chosen)
   }
 
   /** Throws as {@link Fences.of} does. */
-  fence(read: WantedRead, ladder: Ladder): Fence | Promise<Fence> {
+  fence(read: ModeRead, ladder: Ladder): Fence | Promise<Fence> {
     const { guarantee } = read.needs
     if (guarantee === 'eventual') return NO_FENCE
     if (guarantee === 'latest') return this.#latestFence(read, ladder)
@@ -97,8 +98,12 @@ export class SessionMode implements Mode {
     return this.#parts.fences.forLadder(this.session, read.options.scopes, read.options.signal)
   }
 
-  trackRead(read: WantedRead): ReadTracker | undefined {
-    return this.#parts.trackers.trackRead(read)
+  wrapRead<R>(read: ModeRead, run: RunRead<R>): Promise<R> {
+    return runSessionRead(this.session, read, run, this.#parts.context)
+  }
+
+  trackRead(read: ModeRead): ReadTracker | undefined {
+    return trackerOf(read, this.session, this.#parts)
   }
 
   trackCommit<R>(options: WriteOptions<R>, consequences: Consequences): CommitTracker<R> {
@@ -121,7 +126,7 @@ export class SessionMode implements Mode {
    * The primary's answer includes the session's writes, also those of unknown position. It may not include the session's reads,
    * because a replica can show a commit that the primary has not acknowledged yet.
    */
-  #latestFence(read: WantedRead, ladder: Ladder): Fence | Promise<Fence> {
+  #latestFence(read: ModeRead, ladder: Ladder): Fence | Promise<Fence> {
     const isKept = this.session.guarantee === 'monotonic-reads'
     const own = this.#parts.fences.of(this.session, read.options.scopes, read.options.signal, !isKept)
     const join = (fence: Fence) => latestWithOwn(read, ladder, { fence, isKept }, this.#parts)

@@ -51,9 +51,9 @@ export interface StatementOptions extends QueryOptions {
   readonly logEntry?: LoggedStatement | null | undefined
   /** Ends the statement's waits, but not a running statement. */
   readonly waitSignal?: AbortSignal | undefined
-  /** See `RouteOptions.lagCheckOf`. */
+  /** See `OrderOptions.lagCheckOf`. */
   readonly lagCheckOf?: Session | undefined
-  /** For a checked-out client: see `RouteOptions.bookmark`. */
+  /** For a checked-out client: see `OrderOptions.bookmark`. */
   readonly bookmark?: Bookmark | undefined
 }
 

@@ -5,19 +5,17 @@
  * the primary behind a balanced address, or a replica that Tidemark skips for its settings. Such a statement reads none of the
  * application's rows, so those servers may answer it, and are asked directly.
  */
+
 import { acquireFrom } from '../../../core/execution/acquire-from.ts'
 import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
-import type { ExecutionContext } from '../../../core/execution/execution-context.ts'
 import type { Node } from '../../../core/node/node.ts'
 import { isReadable } from '../../../core/routing/pick-replica.ts'
 import { untilAborted } from '../../../core/time/until-aborted.ts'
 import { NotServedError } from '../../../core/walk/not-served-error.ts'
+import type { ModeContext } from '../../../modes/mode-context.ts'
 import { sideOfNode } from '../options/side-of-node.ts'
 
-type Context<L extends Lease> = Pick<
-  ExecutionContext<L, EngineNode<L>>,
-  'cluster' | 'clock' | 'nodes' | 'monitor' | 'useReplicas'
->
+type Context<L extends Lease> = Pick<ModeContext<L, EngineNode<L>>, 'cluster' | 'clock' | 'nodes' | 'monitor' | 'useReplicas'>
 
 export interface LagCheck<L extends Lease, R> {
   readonly signal: AbortSignal | undefined

@@ -6,12 +6,12 @@
 import { publish } from '../../../core/events/events.ts'
 import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
 import { LostWriteError, NotArrivedError } from '../../../core/execution/errors.ts'
-import type { ExecutionContext } from '../../../core/execution/execution-context.ts'
 import { positionOfWriter } from '../../../core/execution/position-of-writer.ts'
 import type { PrimaryAccess } from '../../../core/execution/primary-access.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { type Fence, keptOf } from '../../../core/routing/fence.ts'
+import type { ModeContext } from '../../mode-context.ts'
 import { endAppliedRedirect } from '../session/redirect-floor.ts'
 import type { Session } from '../session/session.ts'
 import { neededBy } from '../token/history.ts'
@@ -22,10 +22,10 @@ import { prepareOnPrimary, prepareSession } from './prepare-session.ts'
 type Primary = Pick<PrimaryAccess<Lease, EngineNode>, 'acquire'>
 
 export class Fences {
-  readonly #context: ExecutionContext<Lease, EngineNode>
+  readonly #context: ModeContext<Lease, EngineNode>
   readonly #primary: Primary
 
-  constructor(context: ExecutionContext<Lease, EngineNode>, primary: Primary) {
+  constructor(context: ModeContext<Lease, EngineNode>, primary: Primary) {
     this.#context = context
     this.#primary = primary
   }

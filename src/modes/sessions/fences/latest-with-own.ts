@@ -4,9 +4,9 @@ import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { DefaultModeParts } from '../../../core/latest/default-mode.ts'
 import { fenceAt, onPrimary } from '../../../core/latest/latest-fences.ts'
 import { Position } from '../../../core/position/position.ts'
-import type { WantedRead } from '../../../core/read/read-request.ts'
 import { entriesOf, type Fence, positionOf, splitPosition } from '../../../core/routing/fence.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
+import type { ModeRead } from '../../../core/seam/mode.ts'
 
 export interface OwnFence {
   readonly fence: Fence
@@ -18,12 +18,7 @@ interface Parts extends Pick<DefaultModeParts, 'latest'> {
   readonly context: { readonly cluster: Cluster }
 }
 
-export function latestWithOwn(
-  read: WantedRead,
-  ladder: Ladder,
-  own: OwnFence,
-  { latest, context }: Parts,
-): Fence | Promise<Fence> {
+export function latestWithOwn(read: ModeRead, ladder: Ladder, own: OwnFence, { latest, context }: Parts): Fence | Promise<Fence> {
   const { kind } = own.fence
   if (kind === 'possibly-lost' || (own.isKept && kind === 'primary')) return own.fence
 
