@@ -134,6 +134,12 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/proxy/client/route/replica-read.ts', [
     [
+      'proxy-ignores-cost',
+      'cost: costOf(this.request),',
+      '',
+      ['test/rules/costly-reads.long.test.ts', 'a costly read waits for a replica, on PostgreSQL and sees the write before it'],
+    ],
+    [
       'transaction-changes-replica',
       ': client.bookmarks.of(this.#scope)',
       ': undefined',

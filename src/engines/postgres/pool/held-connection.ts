@@ -25,7 +25,7 @@ import type { Fetches } from '../driver/plan.ts'
 import type { Reply } from '../driver/steps.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
 import type { CarriedSettings } from '../send/carried-settings.ts'
-import { finish, finishForError, Interrupt, type Sending } from '../send/interrupt.ts'
+import { finish, finishForError } from '../send/interrupt.ts'
 import { byValues, copyOf, effectOf, maySetRole } from '../send/local-settings.ts'
 import { endLongCommit, REMOTE_APPLY_LOCAL } from '../send/remote-apply.ts'
 import { cancelOn } from '../send/routed-reads.ts'
@@ -36,8 +36,8 @@ import { OWN_TYPES } from '../server/own-types.ts'
 import type { Classified } from '../statement/classified.ts'
 import { KeptLease } from './kept-lease.ts'
 import { takesLock, warnOfLeftLock } from './left-locks.ts'
-import { mayPipe, sendPiped } from './piped-statement.ts'
-import { readWithTimeout, startTimer } from './timed-statement.ts'
+import { type Answer, isDirect, mayPipe, sendAlone } from './send-alone.ts'
+import { readWithTimeout, watch } from './timed-statement.ts'
 
 /** Words by which a text can commit. */
 const COMMITS = /\b(commit|end|prepare)\b/i
@@ -242,10 +242,28 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     plan: StepPlan,
     canMove: boolean,
   ): Promise<StepAnswer<pg.QueryResult>> {
-    if (!this.inTransaction) this.#hasReturnedError = false
+    if (this.#hasReturnedError && !this.inTransaction) this.#hasReturnedError = false
+    const needsNothing = !plan.asks && plan.policy === undefined && !canMove && this.#settings === undefined
+    if (needsNothing && this.onPrimary && isDirect(this.lease)) return this.#passThrough(statement)
+
     const before = usesRemoteApply(plan.policy) ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.#beforeRead(statement, canMove)
     const waits = before !== undefined && !isPipelined(this.lease.connection)
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
+  }
+
+  /** The usual statement of a pinned client. Nothing of Tidemark's travels with it, so it goes straight to the driver. */
+  #passThrough(sent: ClientStatement<PostgresTypes>): Promise<StepAnswer<pg.QueryResult>> {
+    this.#note(sent)
+    const { sending, timer } = watch(sent, this.transaction.kept, this.target)
+
+    return new Promise(resolve => {
+      sendAlone(this.lease.connection, sent, timer, reply =>
+        finish(sending, reply.error, failure => {
+          this.timeout = timer?.stop()
+          resolve(this.#answerOf(reply.result, this.#errorOf(failure, reply, sent.classified)))
+        }),
+      )
+    })
   }
 
   protected pipe(statement: ClientStatement<PostgresTypes>, needsPosition: boolean): TakeAnswer<PostgresTypes> | undefined {
@@ -253,7 +271,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     if (this.#settings !== undefined || !mayPipe(lease, statement)) return undefined
 
     this.#note(statement)
-    const replying = sendPiped(lease, statement)
+    const replying = new Promise<Answer>(resolve => sendAlone(lease.connection, statement, undefined, resolve))
     const position = needsPosition ? queryPosition(lease) : undefined
 
     return async () => {
@@ -302,7 +320,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
    * The error that the application gets, also if one of our statements has aborted its transaction. The server would only say
    * that the transaction is aborted, or answer the COMMIT with ROLLBACK and no error.
    */
-  #errorOf(error: unknown, { result, positionError }: Reply, { statement }: Classified): unknown {
+  #errorOf(error: unknown, { result, positionError }: Answer, { statement }: Classified): unknown {
     const isAbortedBehind = error === undefined && !this.onPrimary && this.inTransaction && statement.kind !== 'end'
     const own = this.#ownError ?? (isAbortedBehind ? positionError : undefined)
     this.#ownError = undefined
@@ -326,7 +344,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   #send(sent: ClientStatement<PostgresTypes>, { asks: needsPosition, policy }: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
-    const { input, values, classified, options } = sent
+    const { input, values, classified } = sent
     const { target } = this
     const { kept: lease } = this.transaction
     this.#note(sent)
@@ -334,11 +352,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
       policy && usesRemoteApply(policy)
         ? endLongCommit(this.lease, target, policy.timeoutMs, this.#statements.executor.clock)
         : undefined
-    const sending: Sending = { lease, target, interrupt: Interrupt.of(options.signal, lease, target) }
-    const timer = startTimer(lease.connection, input, timeout => {
-      sending.interrupt ??= new Interrupt<Lease>(undefined, lease, target)
-      sending.interrupt.abort(timeout)
-    })
+    const { sending, timer } = watch(sent, lease, target)
 
     const fetches = this.#fetchesFor(classified, needsPosition)
     const settings = this.#settingsFor(classified)
@@ -350,7 +364,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
           const isReplaced = fetches === 'begin' && !lease.pooler!.noteAnswer(reply.position as PooledRow, lease.identity)
           const error = this.#errorOf(failure ?? (isReplaced ? new ServerReplacedError() : undefined), reply, classified)
           const positionReply = fetches === 'commit' || fetches === 'bound' ? reply : undefined
-          const answer = this.#answerOf(error === undefined ? reply.result : undefined, error, positionReply)
+          const answer = this.#answerOf(reply.result, error, positionReply)
           resolve(stopWatching === undefined ? answer : stopWatching().then(() => answer))
         })
       sendStatement(
@@ -410,18 +424,13 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   #answerOf(result: pg.QueryResult | undefined, error: unknown, positionReply?: Reply): StepAnswer<pg.QueryResult> {
-    this.#hasReturnedError ||= error !== undefined
+    const position = () =>
+      positionReply === undefined ? queryPosition(this.transaction.kept) : positionIn(positionReply.position, this.lease)
+    // The server also answers ROLLBACK to the COMMIT of a failed transaction, and to ROLLBACK TO a savepoint.
+    if (error === undefined) return { result, rows: result?.rows, isRolledBack: result?.command === 'ROLLBACK', position }
+
+    this.#hasReturnedError = true
     this.#hasFatalError ||= isServerError(error) ? breaksConnection(error) : rerouteReasonOf(error, true) !== undefined
-    return {
-      result,
-      error,
-      rows: result?.rows,
-      isLost: error !== undefined && breaksConnection(error),
-      isRefused: isServerError(error),
-      // The server also answers ROLLBACK to the COMMIT of a failed transaction, and to ROLLBACK TO a savepoint.
-      isRolledBack: result?.command === 'ROLLBACK',
-      position: () =>
-        positionReply === undefined ? queryPosition(this.transaction.kept) : positionIn(positionReply.position, this.lease),
-    }
+    return { error, isLost: breaksConnection(error), isRefused: isServerError(error), position }
   }
 }

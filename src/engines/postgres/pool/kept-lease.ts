@@ -14,6 +14,7 @@ import type { SequenceUse } from '../statement/text/session-use.ts'
  * it does not need the connection any more.
  */
 export class KeptLease implements Lease {
+  readonly connection: Connection
   readonly #lease: Lease
   /**
    * In which schemas the connection looks up names in the next statement. `null` (unknown) after a statement that may
@@ -27,12 +28,10 @@ export class KeptLease implements Lease {
 
   constructor(lease: Lease) {
     this.#lease = lease
+    this.connection = lease.connection
     this.searchPath = lease.searchPath
   }
 
-  get connection(): Connection {
-    return this.#lease.connection
-  }
   get identity(): ServerIdentity {
     return this.#lease.identity
   }

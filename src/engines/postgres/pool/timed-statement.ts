@@ -5,10 +5,15 @@
  * Tidemark cancels the statement first, and the connection stays. The driver's own timer is only the last resort.
  */
 import { clearTimeout, setTimeout } from '../../../core/time/timers.ts'
+import type { ClientStatement } from '../../sql/pool/held-connection.ts'
+import type { Lease } from '../connections/application/lease.ts'
+import type { PostgresNode } from '../connections/postgres-node.ts'
 import type { Connection, QueryInput } from '../driver/driver.ts'
 import { DRIVER_TIMEOUT } from '../driver/driver-errors.ts'
 import { timeoutOf } from '../driver/query-timeout.ts'
 import { withSettings } from '../driver/with-settings.ts'
+import type { PostgresTypes } from '../postgres-types.ts'
+import { Interrupt, type Sending } from '../send/interrupt.ts'
 
 /** Longer than `Interrupt` waits for a cancelled statement. */
 const DRIVER_LATER_MS = 2_000
@@ -23,12 +28,22 @@ export interface StatementTimer {
   readonly stop: () => Error | undefined
 }
 
+/** Lets its signal or its timeout cancel a statement that is about to be sent. */
+export function watch(
+  { input, options }: ClientStatement<PostgresTypes>,
+  lease: Lease,
+  target: PostgresNode,
+): { readonly sending: Sending; readonly timer: StatementTimer | undefined } {
+  const sending: Sending = { lease, target, interrupt: Interrupt.of(options.signal, lease, target) }
+  const timer = startTimer(lease.connection, input, timeout => {
+    sending.interrupt ??= new Interrupt<Lease>(undefined, lease, target)
+    sending.interrupt.abort(timeout)
+  })
+  return { sending, timer }
+}
+
 /** Starts the timer of a statement that is about to be sent. `undefined`: it has no timeout. */
-export function startTimer(
-  connection: Connection,
-  input: QueryInput,
-  onTimeout: (error: Error) => void,
-): StatementTimer | undefined {
+function startTimer(connection: Connection, input: QueryInput, onTimeout: (error: Error) => void): StatementTimer | undefined {
   const limitMs = timeoutOf(connection, input)
   if (limitMs === undefined) return undefined
 

@@ -68,6 +68,7 @@ export interface StatementResult<R> {
 
 export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = Kept<T>> {
   readonly transaction: Transaction<T['lease'], K>
+  readonly lease: T['lease']
   readonly writes: TransactionWrites
   protected readonly target: NodeOf<T>
   /**
@@ -83,6 +84,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
 
   constructor(transaction: Transaction<T['lease'], K>, statements: SqlStatements<T>) {
     this.transaction = transaction
+    this.lease = transaction.lease
     this.writes = new TransactionWrites(transaction, statements.reports.frequentWrites, statements.executor.log)
     this.target = statements.executor.targetOf(transaction.node)
     this.#statements = statements
@@ -119,10 +121,6 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Emits `release` and `acquire` when the connection passes to the next checkout, because a listener may set that one's tenant. */
   abstract announceNextUser(): void
-
-  get lease(): T['lease'] {
-    return this.transaction.lease
-  }
 
   get inTransaction(): boolean {
     return this.transaction.isOpen
