@@ -20,8 +20,8 @@ export const INTERRUPTION_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'cursor-aborts-nothing',
-      ".catch(error => this.#fail(text ?? '', NO_OPTIONS, error))",
-      '',
+      "this.#fail(text ?? '', NO_OPTIONS, error)",
+      'Promise.reject(error)',
       cancelled('aborts it if it is a cursor'),
     ],
   ]),

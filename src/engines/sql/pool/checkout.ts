@@ -15,7 +15,8 @@
  * **The effect.** Some libraries check out a client for each statement: their reads can go to replicas. Other
  * programs keep a client for longer: like a plain pool, it gives them one connection to the primary.
  *
- * **The states** (`client-states/`). This class queues and classifies a statement, and the client's state runs it.
+ * **The states** (`client-states/`). This class queues a statement, `statement-starter.ts` classifies it, and the client's
+ * state runs it.
  *
  * - `Unconnected`, until a statement needs a connection. A read-only BEGIN may get a replica's, and all others the primary's.
  * - `OnReplica`, until the transaction ends, or moves to the primary.
@@ -28,7 +29,6 @@
  */
 
 import { COMMITTED } from '../../../core/routing/write-policy.ts'
-import { untilAborted } from '../../../core/time/until-aborted.ts'
 import type { KeptValue } from '../../../modes/caches/session-cache.ts'
 import type { Scope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
@@ -42,21 +42,21 @@ import type { Input, SqlTypes, Values } from '../statement/sql-types.ts'
 import type { TransactionModes } from '../statement/transaction-modes.ts'
 import type { SqlCheckoutOptions } from './checkout-options.ts'
 import { ClientBookmarks } from './client-bookmarks.ts'
-import { ClientRules } from './client-rules.ts'
 import type { Client, ClientState, HoldOptions, Running } from './client-states/client-state.ts'
 import { OnReplica } from './client-states/on-replica.ts'
 import { Pinned } from './client-states/pinned.ts'
 import { stateOnPrimary } from './client-states/provisional.ts'
-import { runStream, type StreamWork } from './client-states/run-stream.ts'
+import type { StreamWork } from './client-states/run-stream.ts'
 import { Unconnected } from './client-states/unconnected.ts'
 import { Untouched } from './client-states/untouched.ts'
 import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.ts'
 import { keepsSnapshot, mustStayMovable } from './keep-movable.ts'
-import { runWithLeftState, streamWithLeftState } from './left-state.ts'
+import { runWithLeftState } from './left-state.ts'
 import { Pipeline } from './pipeline.ts'
 import type { PlainTransaction } from './plain-transaction.ts'
 import { Queued } from './queued.ts'
 import { StatementQueue } from './statement-queue.ts'
+import { StatementStarter } from './statement-starter.ts'
 
 const NOTHING: readonly string[] = []
 
@@ -69,8 +69,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   readonly queue: StatementQueue
   readonly own: CheckoutState<T>
   readonly options: SqlCheckoutOptions<T>
+  readonly starter: StatementStarter<T, C>
   readonly #bookmarks: ClientBookmarks<T>
-  readonly #rules: ClientRules<T>
   /** Made when a statement first waits behind another, if the application has asked its driver to pipeline. */
   #pipeline: Pipeline<T> | undefined
   /** `discarded`: it was released with an error, so its running statements may fail. */
@@ -83,7 +83,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   constructor(options: SqlCheckoutOptions<T>) {
     this.options = options
     this.#bookmarks = new ClientBookmarks(options)
-    this.#rules = new ClientRules(options)
+    this.starter = new StatementStarter(this)
     this.statements = options.statements
     const caller = options.hasNoCaller ? undefined : this.statements.left.callers.current(options.scope(), options.share)
     this.own = new CheckoutState(this.statements, caller, options.isForUnlock === true)
@@ -115,7 +115,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   }
 
   /** The texts that the client has answered itself, and holds back for its next transaction. */
-  protected get unsent(): readonly string[] {
+  get unsent(): readonly string[] {
     return NOTHING
   }
 
@@ -328,7 +328,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return new Queued(input, values, options)
   }
 
-  protected readyFor(scope: Scope, text: string | undefined, options?: StatementOptions): Promise<void> | undefined {
+  readyFor(scope: Scope, text: string | undefined, options?: StatementOptions): Promise<void> | undefined {
     const onPrimary = this.heldConnection?.onPrimary
     if (!onPrimary) return this.statements.readyFor(scope, text, options, onPrimary === false)
 
@@ -342,62 +342,12 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Runs the statement at the head of the client's queue. It may also throw. `isRetry`: see {@link beginAgain}. */
   runNow(input: Input<T>, values: Values<T>, own: StatementOptions, isRetry = false): Running<T> {
-    const text = this.statements.textOf(input)
-    const scope = this.options.scope(text)
-    const options = this.#rules.optionsFor(scope, text, own, this.heldConnection)
-
-    const classifyAndRun = () =>
-      this.state.run(this.#classified({ input, values, scope, options, isRetry }, text, this.heldConnection))
-
-    const ready = this.#whenReady(scope, text, options)
-    return ready === undefined ? classifyAndRun() : ready.then(classifyAndRun)
-  }
-
-  /** As {@link runNow} up to the sending, for a statement that waits. `undefined`: that needs its turn. It may also throw. */
-  prepareEarly(input: Input<T>, values: Values<T>, own: StatementOptions, connection?: C): ClientStatement<T> | undefined {
-    const hasRegions = this.statements.executor.context.regions !== undefined
-    if (!this.own.isSettled || this.unsent.length > 0 || this.isClosed || hasRegions) return undefined
-
-    const text = this.statements.textOf(input)
-    const scope = this.options.scope(text)
-    const options = this.#rules.optionsFor(scope, text, own, this.heldConnection)
-    if (this.readyFor(scope, text, options)?.catch(() => {})) return undefined
-    return this.#classified({ input, values, scope, options }, text, connection)
-  }
-
-  #classified(
-    given: Omit<ClientStatement<T>, 'classified'>,
-    text: string | undefined,
-    connection: C | undefined,
-  ): ClientStatement<T> {
-    this.queue.throwIfAborted()
-    const classified = this.statements.classify(text, given.options, connection?.transaction.kept)
-    this.#rules.refuseWrite(classified, text)
-    return Object.assign(given, { classified })
+    return this.starter.run(input, values, own, isRetry)
   }
 
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
-  protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
-    const scope = this.options.scope(text)
-    const entry = needsEntry(NO_OPTIONS) ? this.statements.reports.beginEntry(scope, text) : undefined
-    if (entry === undefined) return await this.#stream(scope, text, NO_OPTIONS, work)
-
-    const noteFailure = (error: unknown) => {
-      entry.hasFailed = error !== undefined
-      return error
-    }
-    return await entry.endAfter(this.#stream(scope, text, withEntry(NO_OPTIONS, entry), work).then(noteFailure))
-  }
-
-  #stream(scope: Scope, text: string | undefined, own: StatementOptions, work: StreamWork<T, C>): Promise<unknown> {
-    const run = async () => {
-      const options = this.#rules.optionsFor(scope, text, own, this.heldConnection)
-      const ready = this.#whenReady(scope, text, options)
-      if (ready !== undefined) await ready
-      this.#rules.refuseWrite(this.statements.classify(text), text)
-      return await runStream(this, { scope, text, options }, work)
-    }
-    return streamWithLeftState(this, text, run).catch(error => this.#fail(text ?? '', NO_OPTIONS, error))
+  protected stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
+    return this.starter.stream(text, work, error => this.#fail(text ?? '', NO_OPTIONS, error))
   }
 
   #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions, queued: Queued<T> | undefined): Running<T> {
@@ -481,13 +431,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   #factsOf(input: Input<T>): SqlStatement {
     return this.statements.classify(this.statements.textOf(input)).statement
-  }
-
-  /** Waits for the acknowledgement of the previous commit, and for the database. `undefined`: there is nothing to wait for. */
-  #whenReady(scope: Scope, text: string | undefined, options: StatementOptions): Promise<void> | undefined {
-    const held = this.heldConnection?.transaction.held
-    const ready = held === undefined ? this.readyFor(scope, text, options) : held.then(() => this.readyFor(scope, text, options))
-    return ready && this.queue.waitFor(wait => untilAborted(ready, options.signal ?? wait))
   }
 
   #firstStateOn(connection: C, plain: PlainTransaction<T> | undefined): ClientState<T> {

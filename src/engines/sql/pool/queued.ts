@@ -29,7 +29,7 @@ export class Queued<T extends SqlTypes> {
   prepare(client: Client<T>, connection?: SqlHeldConnection<T>): ClientStatement<T> | undefined {
     try {
       const statement = this.#context.runInAsyncScope(() =>
-        client.prepareEarly(this.input, this.values, this.options, connection),
+        client.starter.prepareEarly(this.input, this.values, this.options, connection),
       )
       return statement !== undefined && isPlain(statement) ? statement : undefined
     } catch {

@@ -52,9 +52,13 @@ export interface Client<T extends SqlTypes, C extends SqlHeldConnection<T> = Sql
   readonly statements: SqlStatements<T>
   readonly options: SqlCheckoutOptions<T>
   readonly queue: StatementQueue
+  readonly starter: {
+    prepareEarly(input: Input<T>, values: Values<T>, own: StatementOptions, connection?: C): ClientStatement<T> | undefined
+  }
   readonly own: CheckoutState<T>
   readonly heldConnection: C | undefined
   readonly inTransaction: boolean
+  readonly unsent: readonly string[]
   readonly isClosed: boolean
   readonly isDiscarded: boolean
 
@@ -69,7 +73,7 @@ export interface Client<T extends SqlTypes, C extends SqlHeldConnection<T> = Sql
   needsPrimaryForSnapshot(begin: ClientStatement<T>, modes?: TransactionModes): boolean
   withBookmark<O extends StatementOptions>(scope: Scope, options: O): O
   runNow(input: Input<T>, values: Values<T>, own: StatementOptions): Running<T>
-  prepareEarly(input: Input<T>, values: Values<T>, own: StatementOptions, connection?: C): ClientStatement<T> | undefined
+  readyFor(scope: Scope, text: string | undefined, options?: StatementOptions): Promise<void> | undefined
   noteRoutedRead(statement: ClientStatement<T>, running: Promise<unknown>): void
   runWithoutConnection(statement: ClientStatement<T>): Promise<T['result']> | undefined
   readPinned(statement: ClientStatement<T>): Promise<T['result']>
