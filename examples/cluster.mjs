@@ -8,7 +8,9 @@ const tables = [
   'create table photos (id int generated always as identity primary key, author text not null, caption text not null)',
   'create table authors (name text primary key, motto text)',
   'create table visits (seen_at timestamptz)',
-  'create table orders (id serial primary key, item text, paid boolean not null default false)',
+  'create table orders (id serial primary key, user_id text, item text, paid boolean not null default false)',
+  'create table api_keys (hash text primary key, user_id text not null, last_used_at timestamptz)',
+  "insert into api_keys values (encode(sha256('key-of-ada'), 'hex'), 'ada')",
   "create table editors as select text 'ada' as name",
   // The table for the logins of express-session.ts.
   ...readFileSync(new URL('table.sql', import.meta.resolve('connect-pg-simple')), 'utf8')

@@ -2,6 +2,7 @@
 import { labelOf } from './links.mjs'
 import { page } from './markdown.mjs'
 import { describedTypes } from './option-tables.mjs'
+import { OUTLINED } from './pages.mjs'
 import { callablesOf, exportsOf, importPathOf, isCallable, isConstant, isError, isFunction } from './program.mjs'
 import { classSection, constantLine, errorLine, functionSection, typeSection } from './sections.mjs'
 
@@ -15,7 +16,7 @@ export function apiPage({ title, subpaths, first }) {
   const links = subpaths.map(importPathOf).map(path => `[\`${path}\`](#${path.replaceAll('/', '')})`)
   return page([
     `# ${title}`,
-    '[All pages](README.md). Generated from the source by `npm run docs:reference`.',
+    'Generated from the source by `npm run docs:reference`. Your editor shows each entry in full.',
     links.length > 1 ? `On this page: ${links.join(', ')}.` : '',
     ...sections,
   ])
@@ -26,15 +27,18 @@ function subpathSections(subpath, first) {
   const own = exported.filter(({ symbol }) => !described.has(symbol))
 
   // Functions and classes come first, because their sections also describe the options that they take.
-  const callables = callablesOf(own, first).flatMap(each => (isFunction(each) ? functionSection : classSection)(each, exported))
+  const isOutlined = each => subpath === 'engine' || OUTLINED.includes(each.name)
+  const callables = callablesOf(own, first).flatMap(each =>
+    isFunction(each) ? functionSection(each, exported) : classSection(each, exported, isOutlined(each)),
+  )
   const types = own.filter(each => !isCallable(each) && !isConstant(each) && !describedTypes.has(each.symbol))
 
   return [
     `## \`${importPathOf(subpath)}\``,
     ...callables,
-    ...listSection('Errors', own.filter(isError), errorLine, '[Errors](errors.md) explains what to do about each.'),
+    ...listSection('Errors', own.filter(isError), errorLine, '[Errors](errors.md) explains each code.'),
     ...listSection('Constants', own.filter(isConstant), constantLine),
-    ...types.flatMap(each => typeSection(each, exported)),
+    ...types.flatMap(each => typeSection(each, exported, isOutlined(each))),
   ]
 }
 

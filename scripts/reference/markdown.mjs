@@ -1,7 +1,7 @@
 // Builds Markdown from doc comments and tables.
 import { ts } from 'ts-morph'
 import { linkTo } from './links.mjs'
-import { PAGES } from './pages.mjs'
+import { IN_FULL, PAGES } from './pages.mjs'
 import { checker, exportsOf } from './program.mjs'
 
 const exported = Object.values(PAGES).flatMap(({ subpaths }) => subpaths.flatMap(exportsOf))
@@ -12,10 +12,21 @@ export function commentOf(symbol) {
   return (ts.displayPartsToString(symbol.getDocumentationComment(checker)) + note).trim()
 }
 
-/** The comment as a list of at most one Markdown block. */
+/** The comment's first paragraph, with the list that it announces. */
+export function summaryOf(symbol) {
+  const [first, next = ''] = commentOf(symbol).split('\n\n')
+  return /^(-|1\.) /.test(next) ? `${first}\n\n${next}` : first.replace(/:$/, '.')
+}
+
+/** The description of a function or type, as a list of at most one Markdown block. */
 export function proseOf(symbol) {
-  const text = commentOf(symbol)
+  const text = IN_FULL.includes(symbol.name) ? commentOf(symbol) : summaryOf(symbol)
   return text === '' ? [] : [withLinks(text)]
+}
+
+/** The first sentence of the comment, on one line. One that announces a list of values includes that list. */
+export function firstSentenceOf(symbol) {
+  return inline(summaryOf(symbol)).replace(/^(?!- )([^<]*?\.) [A-Z`].*/s, '$1')
 }
 
 /** Puts a comment on one line, for lists and tables. */

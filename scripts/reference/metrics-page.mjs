@@ -1,8 +1,8 @@
 // docs/reference/metrics.md, from the list that the exporters use and from the type `Events`.
 import { build } from 'rolldown'
 import { linkTo } from './links.mjs'
-import { commentOf, inline, page, table } from './markdown.mjs'
-import { checker, exportsOf, ROOT } from './program.mjs'
+import { inline, page, table } from './markdown.mjs'
+import { exportsOf, ROOT } from './program.mjs'
 
 /** Where the manual explains the values of a metric's label. */
 const LABEL_LINKS = {
@@ -23,11 +23,6 @@ export async function metricsPage() {
   ])
 
   const events = exportsOf('.').find(({ name }) => name === 'Events').symbol
-  const firstSentence = event => inline(commentOf(event)).split(/(?<=\.)(?: |<br>)/)[0]
-  const eventRows = checker
-    .getDeclaredTypeOfSymbol(events)
-    .getProperties()
-    .map(event => [`\`${event.name}\``, firstSentence(event)])
 
   return page([
     '# Metrics and events',
@@ -37,8 +32,7 @@ export async function metricsPage() {
     table(['metric', 'meaning', 'labels'], metrics),
     'Beyond the first fifty, names of rungs and policies are counted as `other`. The proxy adds [metrics of its own](running-the-proxy.md#monitoring).',
     '## Events',
-    `Events are published on \`node:diagnostics_channel\`. ${linkTo(events, 'Events')} lists the fields of each.`,
-    table(['channel', 'when'], eventRows),
+    `Events are published on \`node:diagnostics_channel\`, where a subscriber's exception counts as uncaught. ${linkTo(events, 'Events')} lists each channel and its fields.`,
   ])
 }
 

@@ -27,6 +27,30 @@ export const PAGES = {
 /** The interfaces of the objects that applications and engines call. They are described like classes, before the other types. */
 export const MAIN_OBJECTS = ['Tidemark', 'Session', 'PostgresSession', 'MysqlSession', 'Database', 'Executor']
 
+/** The exports whose whole comment is shown, because the guides rely on it. The others get their first paragraph. */
+export const IN_FULL = [
+  'tidemark',
+  'RoutedPool',
+  'appliedOn',
+  'tokenExchange',
+  'tokenBaggage',
+  'openTelemetry',
+  'startMysqlCluster',
+]
+
+/**
+ * The types whose members are only named, as are all those of `tidemark/engine`. Applications only pass these on, and those who
+ * implement or inspect one need its whole declaration.
+ */
+export const OUTLINED = [
+  ...['Position', 'TokenStore', 'CacheStore', 'HistogramSnapshot'],
+  ...['HttpSession', 'HttpDatabase', 'HeaderReader', 'HeaderWriter', 'SetCookie', 'ShownBudget', 'ShownDatabase'],
+  ...['Capabilities', 'ContractClient', 'ContractCluster', 'TestFramework'],
+  // histories.md describes the records and the report.
+  ...['HistoryReport', 'HistoryCounts', 'RuleReport', 'Violation'],
+  ...['OperationRecord', 'VersionRecord', 'FinalRecord', 'GaugeRecord'],
+]
+
 /** The core's classes that `tidemark/engine` exports, with the members that are meant for engines. The others are not shown. */
 export const ENGINE_MEMBERS = {
   Cluster: ['node', 'observe'],
@@ -37,21 +61,12 @@ export const ENGINE_MEMBERS = {
 /** The pages in docs/reference that are not generated, with their titles. */
 export const HANDWRITTEN = {
   'errors.md': 'Errors and warnings',
-  'glossary.md': 'Glossary',
   'routing.md': 'Routing rules',
   'limits.md': 'Rare limits',
-  'sessions.md': 'Sessions in detail',
-  'pool.md': 'The pool in detail',
-  'two-pools.md': 'Two pools in detail',
-  'token-stores.md': 'Token stores in detail',
-  'regions.md': 'Writable regions in detail',
   'running-the-proxy.md': 'Running the proxy',
-  'procedures.md': 'Maintenance procedures',
-  'libraries.md': 'Notes on ORMs',
-  'environments.md': 'Providers, poolers and tools',
+  'environments.md': 'Providers and tools',
   'formats.md': 'Formats',
   'cli.md': 'The `tidemark` command',
-  'verify.md': 'A run of `tidemark verify`',
   'histories.md': 'Histories',
 }
 

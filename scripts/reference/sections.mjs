@@ -1,7 +1,7 @@
 // The Markdown blocks for one exported function, class, type, error or constant. `exported` is the list of the page's exports.
 import { ts } from 'ts-morph'
-import { labelOf } from './links.mjs'
-import { commentOf, inline, proseOf } from './markdown.mjs'
+import { labelOf, linkTo } from './links.mjs'
+import { commentOf, firstSentenceOf, inline, proseOf } from './markdown.mjs'
 import { isNamedAsOptions, optionSections, optionTables, problems } from './option-tables.mjs'
 import { ENGINE_MEMBERS } from './pages.mjs'
 import {
@@ -18,6 +18,9 @@ import {
 } from './program.mjs'
 import { codeOf, parametersOf, signatureOf, stringValuesOf, textOf, typeTextOf } from './signatures.mjs'
 
+/** For the key of each member that has been described, the type in whose section it is. */
+const describedMembers = new Map()
+
 export function functionSection({ name, symbol }, exported) {
   const declaration = symbol.declarations.find(ts.isFunctionDeclaration)
   return [
@@ -28,18 +31,15 @@ export function functionSection({ name, symbol }, exported) {
   ]
 }
 
-export function classSection({ name, symbol }, exported) {
+export function classSection({ name, symbol }, exported, isOutlined) {
   const declaration = symbol.declarations.find(isClassOrInterface)
   const members = shownMembers(symbol, [...constantMembers(symbol), ...publicMembers(declaration), ...inheritedMembers(symbol)])
-  const fields = members.filter(member => !isMethod(member)).map(member => memberLine(member, symbol))
   const parameters = members.flatMap(member => [...(member.parameters ?? [])])
-  return [
-    `### ${name}${labelOf(symbol)}`,
-    ...proseOf(symbol),
-    fields.join('\n'),
-    ...methodSections(name, members.filter(isMethod), symbol),
-    ...optionSections(parameters, exported),
-  ]
+
+  const fields = members.filter(member => !isMethod(member)).map(member => fieldEntry(member, symbol))
+  const entries = [...fields, ...methodEntries(members.filter(isMethod), symbol)]
+  const options = isOutlined ? [] : optionSections(parameters, exported)
+  return [`### ${name}${labelOf(symbol)}`, ...typeBlocks(symbol, entries, isOutlined), ...options]
 }
 
 function shownMembers(symbol, members) {
@@ -54,20 +54,43 @@ function shownMembers(symbol, members) {
   return members.filter(member => names.includes(nameOf(member)))
 }
 
-export function typeSection({ name, symbol }, exported) {
+export function typeSection({ name, symbol }, exported, isOutlined) {
   const [declaration] = symbol.declarations
-  const heading = [`### ${name}${labelOf(symbol)}`, ...proseOf(symbol)]
-  if (!ts.isInterfaceDeclaration(declaration)) return [...heading, ts.isTypeAliasDeclaration(declaration) ? aliasOf(symbol) : '']
+  const heading = `### ${name}${labelOf(symbol)}`
+  if (!ts.isInterfaceDeclaration(declaration))
+    return [heading, ...proseOf(symbol), ts.isTypeAliasDeclaration(declaration) ? aliasOf(symbol) : '']
 
   const properties = checker
     .getDeclaredTypeOfSymbol(symbol)
     .getProperties()
     .filter(each => isOurs(each) && !isInternal(each) && !each.name.startsWith('#') && !isBrand(each))
-  if (isNamedAsOptions(name)) return [...heading, ...optionTables(symbol, properties, exported)]
+  if (isNamedAsOptions(name) && !isOutlined) return [heading, ...proseOf(symbol), ...optionTables(symbol, properties, exported)]
 
   const fields = properties.filter(property => !property.declarations.some(isMethod))
   const methods = properties.flatMap(property => property.declarations.filter(isMethod))
-  return [...heading, fields.map(field => propertyLine(field)).join('\n'), ...methodSections(name, methods)]
+  const entries = [...fields.map(field => entryOf(field, propertyLine(field))), ...methodEntries(methods)]
+  return [heading, ...typeBlocks(symbol, entries, isOutlined)]
+}
+
+/** Describes a type and its new members. For a member that an earlier type has too, it links to that type. */
+function typeBlocks(owner, entries, isOutlined) {
+  const namesOf = list => list.map(({ name }) => `\`${name}\``).join(', ')
+  if (isOutlined) return [...proseOf(owner), entries.length > 0 ? `Members: ${namesOf(entries)}.` : '']
+
+  const groups = Map.groupBy(entries, entry => describedMembers.get(entry.key) ?? owner)
+  const own = groups.get(owner) ?? []
+  groups.delete(owner)
+  for (const { key } of own) if (key !== undefined) describedMembers.set(key, owner)
+
+  const shared = [...groups].map(([other, list]) => `As in ${linkTo(other, other.name)}: ${namesOf(list)}.`)
+  return [...proseOf(owner), own.map(({ line }) => line).join('\n'), ...shared]
+}
+
+/** A member's list item. Members with the same name and comment have the same `key`. */
+function entryOf(symbol, line, suffix = '') {
+  const name = declarationOf(symbol).name.getText() + suffix
+  const comment = commentOf(symbol)
+  return { name, line, key: comment === '' ? undefined : `${name}: ${comment}` }
 }
 
 export function errorLine({ name, symbol }) {
@@ -75,11 +98,7 @@ export function errorLine({ name, symbol }) {
   const code = declaration.members.find(member => member.name?.getText() === 'code')?.type?.getText()
   const fields = publicMembers(declaration).filter(member => ts.isPropertyDeclaration(member) && member.name.getText() !== 'code')
   const names = fields.map(field => `\`${field.name.getText()}\``).join(', ')
-  const about = [
-    code?.startsWith("'") ? `\`${code.slice(1, -1)}\`.` : '',
-    inline(commentOf(symbol)),
-    names && `Fields: ${names}.`,
-  ]
+  const about = [code?.startsWith("'") ? `\`${code.slice(1, -1)}\`.` : inline(commentOf(symbol)), names && `Fields: ${names}.`]
   return `- **\`${name}\`** ${about.filter(Boolean).join(' ')}`
 }
 
@@ -102,28 +121,27 @@ function commentOfMember(union, index) {
   return comment?.replaceAll(/^ *\* ?/gm, '').trim()
 }
 
-/** Each method gets a heading, so that it has an anchor. Overloads share their heading. */
-function methodSections(ownerName, declarations, ownerClass) {
-  const names = new Set(declarations.map(each => each.name.getText()))
-  return [...names].flatMap(name => {
-    const all = declarations.filter(each => each.name.getText() === name)
+/** Overloads share their entry. */
+function methodEntries(declarations, ownerClass) {
+  return [...Map.groupBy(declarations, each => each.name.getText())].map(([name, all]) => {
     const overloads = all.filter(each => each.body === undefined)
     const signatures = (overloads.length > 0 ? overloads : all).map(each =>
       codeOf(`${isStatic(each) ? 'static ' : ''}${name}${each.questionToken ? '?' : ''}${signatureOf(each)}`, each, ownerClass),
     )
 
-    const heading = name.startsWith('[') ? `#### \`${ownerName}${name}()\`` : `#### ${ownerName}.${name}()`
-    return [heading, ...signatures, ...proseOf(checker.getSymbolAtLocation(all[0].name))]
+    const symbol = checker.getSymbolAtLocation(all[0].name)
+    return entryOf(symbol, listItem(signatures.join(' or '), symbol), '()')
   })
 }
 
-function memberLine(member, ownerClass) {
+function fieldEntry(member, ownerClass) {
   const isConstructor = ts.isConstructorDeclaration(member) || ts.isConstructSignatureDeclaration(member)
-  if (isConstructor) return `- ${codeOf(`new ${ownerClass.name}${parametersOf(member)}`, member, ownerClass)}`
+  if (isConstructor)
+    return { name: 'constructor', line: `- ${codeOf(`new ${ownerClass.name}${parametersOf(member)}`, member, ownerClass)}` }
 
   const symbol = checker.getSymbolAtLocation(member.name)
   const name = `${isStatic(member) ? `${ownerClass.name}.` : ''}${member.name.getText()}`
-  return listItem(codeOf(`${name}: ${typeTextOf(symbol)}`, member, ownerClass), symbol)
+  return entryOf(symbol, listItem(codeOf(`${name}: ${typeTextOf(symbol)}`, member, ownerClass), symbol))
 }
 
 /** A nested object gets a line for each of its properties, if they have comments. */
@@ -140,9 +158,8 @@ function propertyLine(property, prefix = '') {
   return [...own, ...inner.filter(each => !isInternal(each)).map(each => propertyLine(each, `${name}.`))].join('\n')
 }
 
-/** Keeps the comment's paragraphs, lists and examples. */
 function listItem(code, symbol) {
-  return `- ${[code, ...proseOf(symbol)].join(': ').replaceAll(/\n(?=.)/g, '\n  ')}`
+  return `- ${[code, firstSentenceOf(symbol)].filter(Boolean).join(': ')}`
 }
 
 function isStatic(member) {

@@ -165,7 +165,7 @@ test('a session misses a write under commit wait, unless its replicas are off or
 })
 
 test("a rotated user name keeps the replica and the store's table, and the old user can be dropped", async () => {
-  const page = readFileSync(join(PROJECT, 'docs', 'reference', 'procedures.md'), 'utf8')
+  const page = readFileSync(join(PROJECT, 'docs', 'operation', 'deployments.md'), 'utf8')
   const creation = /## Rotate a user name.*?```sql\n(.*?)```/s.exec(page)![1]!
   await cluster.query('primary', 'CREATE ROLE app; GRANT ALL ON notes TO app; GRANT CREATE ON SCHEMA public TO app')
   await cluster.query('primary', grantsFor(['app']))

@@ -55,7 +55,7 @@ test("the program of sessions.md runs on the README's cluster, whose variables i
   const [, photos] = /'(create table photos .*)'/.exec(readFileSync(join(PROJECT, 'examples/cluster.mjs'), 'utf8'))!
   await cluster.query('primary', `drop schema public cascade; create schema public; ${photos}`)
   await cluster.caughtUp()
-  await run(programs.find(({ document }) => document === 'docs/reference/sessions.md')!, cluster)
+  await run(programs.find(({ document }) => document === 'docs/sessions.md')!, cluster)
 })
 
 test("the README's application needs no secret and no cookies to show a photo that the replica lacks", async () => {

@@ -22,10 +22,11 @@ test(
 test.each([
   ['a default that begins on a new line', 'http.md', '| `name` | `tidemark` |'],
   ['a default that another sentence follows', 'http.md', '| `sameSite` | `lax` |'],
-  ['a method that is named by a symbol', 'proxy.md', '\n`[Symbol.asyncDispose]()'],
-  ['an inherited method', 'postgres.md', '#### PostgresSession.setGuarantee()\n\n<code>setGuarantee(guarantee: [Guarantee]('],
-  ["a method's example", 'postgres.md', '\n```ts\nconsole.table(db.reasons())\n'],
-  ['a getter whose setter is internal', 'strategies.md', '- <code>lastOutcome: [Outcome](#outcome) | undefined</code>'],
+  ['a method that is named by a symbol', 'proxy.md', '\n- `[Symbol.asyncDispose]()'],
+  ['an inherited method', 'postgres.md', '- <code>setGuarantee(guarantee: [Guarantee]('],
+  ['an example that no guide has', 'http.md', "\n```ts\nimport { tokenExchange } from 'tidemark/http'\n"],
+  ['a link to a shared member', 'mysql.md', 'As in [`PostgresSession`](postgres.md#postgressession): '],
+  ['a getter whose setter is internal', 'postgres.md', '- <code>lastOutcome: [Outcome](strategies.md#outcome)'],
   ['a long default', 'observe.md', "| prom-client's global registry |"],
   ['a class that is named like a function', 'README.md', '[`Tidemark`](postgres.md#tidemark-1)'],
   ['a property within a property', 'strategies.md', '- <code>reads.onPrimary: [Counts](#counts)</code>: '],
@@ -37,14 +38,15 @@ test.each([
   ['the meaning of each value', 'strategies.md', "- `'latest'`: A read sees every commit"],
   ['a link to a shared option', 'mysql.md', '[`secret`](postgres.md#essential-options)'],
   ['a metric', 'metrics.md', '| `tidemark_failover_waited_seconds_total` | Counter.'],
-  ['an event', 'metrics.md', '| `tidemark:failover-wait` |'],
+  ['an event', 'strategies.md', "'tidemark:failover-wait'"],
 ])('the reference shows %s', (_, page, text) => {
   expect(readFileSync(join(FOLDER, page), 'utf8')).toContain(text)
 })
 
 test("of the core's classes, only the members for engines are shown", () => {
   const page = readFileSync(join(FOLDER, 'engine.md'), 'utf8')
-  expect(page.match(/^#### Cluster\..*/gm)?.sort()).toEqual(['#### Cluster.node()', '#### Cluster.observe()'])
+  const [members] = /(?<=^### Cluster\n.*?Members: )[^.]+/ms.exec(page)!
+  expect(members.split(', ').sort()).toEqual(['`node()`', '`observe()`'])
 })
 
 test('no row states its default twice, and a shared option is described once', () => {

@@ -1,4 +1,4 @@
-/** Next.js with Prisma on MySQL, as a production build with the configuration that docs/reference/libraries.md shows. */
+/** Next.js with Prisma on MySQL, as a production build with the configuration that docs/recipes/mysql.md shows. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
@@ -52,9 +52,7 @@ describeFlavor('mysql', 'Next.js with Prisma', flavor => {
 async function buildAndServe(editConfig: (code: string) => string): Promise<Served> {
   // The dependencies lie one folder above the copy.
   const root = `turbopack: { root: ${JSON.stringify(join(project.modules, '..'))} },`
-  await copyFromManual(project, 'docs/reference/libraries.md', 'next.config.mjs', code =>
-    editConfig(code).replace('{', `{ ${root}`),
-  )
+  await copyFromManual(project, 'docs/recipes/mysql.md', 'next.config.mjs', code => editConfig(code).replace('{', `{ ${root}`))
 
   const placeholders = { primary: await urlWithoutDatabase(), secret: 'a placeholder for the build' }
   await project.run('next', ['build'], { DATABASE: JSON.stringify(placeholders) })

@@ -17,11 +17,13 @@ export interface Deployment {
   close(): Promise<void>
 }
 
-export const IN_ONE_CLUSTER = [...PRESET_NAMES, 'Commit wait']
+/** The rows whose reads need no token, with their guarantees. */
+export const WITHOUT_TOKENS: Readonly<Record<string, string>> = { latest: 'latest', 'Commit wait': 'commit-wait' }
+export const IN_ONE_CLUSTER = [...PRESET_NAMES, ...Object.keys(WITHOUT_TOKENS)]
 export const IN_REGIONS = ['Regions']
 
 function configOf(strategy: string): object {
-  if (strategy === 'Commit wait') return { guarantee: 'commit-wait' }
+  if (strategy in WITHOUT_TOKENS) return { guarantee: WITHOUT_TOKENS[strategy] }
   if (strategy !== 'quorum') return { preset: strategy }
 
   // On a busy machine, a healthy majority may miss the preset's timeout.
@@ -40,7 +42,7 @@ export async function oneCluster(start: typeof startCluster): Promise<Deployment
   for (const strategy of IN_ONE_CLUSTER) {
     const open = () => startProcess(cluster.url('primary'), { nodes, ...configOf(strategy) })
     const startPreset = () => startProcess(cluster.url('primary'), { nodes, preset: strategy })
-    const startUnchanged = strategy === 'Commit wait' ? undefined : startPreset
+    const startUnchanged = strategy in WITHOUT_TOKENS ? undefined : startPreset
     rows.push({ strategy, writer: await open(), reader: await open(), startUnchanged, serverOf })
   }
 

@@ -1,4 +1,4 @@
-/** Takes each strategy through the failures in the table of docs/reference/routing.md. */
+/** Takes each strategy through the failures in the table of docs/advanced/strategies.md. */
 import { describe, expect, test } from 'vitest'
 import { startCluster } from '../../src/testing/index.ts'
 import { IN_ONE_CLUSTER, IN_REGIONS, oneCluster, twoRegions } from './deployments.ts'

@@ -5,7 +5,7 @@ import { TOKEN_COOKIE_SECONDS } from '../../src/http/cookies/cookies.ts'
 import { PATIENCE_MS } from '../support/patience.ts'
 import { until } from '../support/until.ts'
 import { Author } from './author.ts'
-import type { Deployment } from './deployments.ts'
+import { type Deployment, WITHOUT_TOKENS } from './deployments.ts'
 import { ALL_REPLICAS_LAG, expectCellUnderLag } from './lagging-replicas.ts'
 import { manualCell } from './manual-table.ts'
 import { skipTime } from './site.ts'
@@ -72,7 +72,7 @@ async function killPrimaryAfterWrite(deployment: Deployment, each: ForEachAuthor
 
 /** Until the next poll of the remaining replica, the primary might serve, and show the write by chance. */
 async function untilPhoneMayUseReplica(author: Author): Promise<void> {
-  if (author.row.strategy !== 'Commit wait') await author.untilReplicated(author.phone)
+  if (!(author.row.strategy in WITHOUT_TOKENS)) await author.untilReplicated(author.phone)
 }
 
 /** Waits for the processes that use the faulty cluster as their own. */

@@ -1,7 +1,7 @@
 /** The table of failures in the manual. The tests take their expected results from it, so the two cannot differ. */
 import { readFileSync } from 'node:fs'
 
-const page = readFileSync(new URL('../../docs/reference/routing.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../../docs/advanced/strategies.md', import.meta.url), 'utf8')
 const lines = /^\| Strategy \| All replicas lag .*(\n\|.*)+/m.exec(page)![0].split('\n')
 
 const withoutMarkup = (cell: string) => cell.replace(/\]\(.*\)|[[`*]/g, '').trim()

@@ -14,8 +14,7 @@ import { PATIENCE_MS } from './patience.ts'
 export const PAGE = readFileSync(join(import.meta.dirname, '../../docs/operation/objects.md'), 'utf8')
 
 const guide = readFileSync(join(import.meta.dirname, '../../docs/start.md'), 'utf8')
-const procedures = readFileSync(join(import.meta.dirname, '../../docs/reference/procedures.md'), 'utf8')
-const removal = procedures.split('\n## ').find(section => section.startsWith("Remove Tidemark's objects"))!
+const removal = PAGE.split('\n## ').find(section => section.startsWith("Remove Tidemark's objects"))!
 
 const blocks = [...removal.matchAll(/```sql\n([^`]+)```/g)].map(([, sql]) => sql!)
 export const REMOVAL = { eachDatabase: blocks[0]!, once: blocks[1]!, mysql: blocks[2]! }

@@ -31,8 +31,6 @@ const PAGES = [
   'recipes/users.md',
   'recipes/jobs.md',
   'advanced/unread-writes.md',
-  'reference/two-pools.md',
-  'reference/token-stores.md',
   'recipes/http.md',
   'questions.md',
   'advanced/degraded-pages.md',

@@ -1,4 +1,4 @@
-/** The table "Statements that move" of docs/reference/two-pools.md, with its remedies. */
+/** The table "Statements that move" of docs/two-pools.md, with its remedies. */
 import { expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.ts'
 import { type Servers, WHERE } from '../../orm/servers.ts'

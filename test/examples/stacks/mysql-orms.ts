@@ -1,4 +1,4 @@
-/** Prisma and MikroORM on MySQL and MariaDB, as docs/reference/libraries.md sets them up, with a replica that gets no new writes. */
+/** Prisma and MikroORM on MySQL and MariaDB, as docs/recipes/mysql.md sets them up, with a replica that gets no new writes. */
 import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'

@@ -8,7 +8,7 @@ import { json, newEditor, STORIES, type Story } from './recipe-stories.ts'
 
 const SCHEMA = `
   create table photos (id serial primary key, author text not null, caption text not null);
-  create table api_keys (hash text primary key, owner text not null);
+  create table api_keys (hash text primary key, user_id text not null);
   create table editors (name text primary key);
   create table orders (id serial primary key, paid boolean not null default false)`
 const ADD_PHOTO = "insert into photos (author, caption) values ('grace', 'Gulls') returning id"

@@ -1,4 +1,4 @@
-/** A database in which `tidemark grants` has run can be dumped and restored, in each way that docs/reference/procedures.md names. */
+/** A database in which `tidemark grants` has run can be dumped and restored, in each way that docs/operation/objects.md names. */
 import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,7 +11,7 @@ import { tableLogGrantsFor } from '../../../src/engines/postgres/server/grants/t
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 
 const TABLE = `SET ROLE owner; CREATE TABLE notes AS SELECT 'kept' AS body; GRANT SELECT ON notes TO app; RESET ROLE`
-const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/reference/procedures.md'), 'utf8')
+const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/operation/objects.md'), 'utf8')
 const RECIPE = /```sh\n(pg_restore -l [^`]+)```/.exec(PAGE)![1]!
 
 let cluster: Cluster

@@ -1,5 +1,5 @@
 // NestJS with a guard that looks up API keys. Run it with TOKEN_STORE=postgres.
-// It needs this table: create table api_keys (hash text primary key, owner text not null)
+// It needs this table: create table api_keys (hash text primary key, user_id text not null)
 import 'reflect-metadata'
 import { createHash } from 'node:crypto'
 import type { CanActivate, ExecutionContext } from '@nestjs/common'
@@ -11,8 +11,8 @@ import { addPhoto, db, findPhoto, listen } from '../common.js'
 async function ownerOf(authorization = ''): Promise<string | undefined> {
   const key = authorization.replace(/^Bearer /, '')
   const hash = createHash('sha256').update(key).digest('hex')
-  const { rows } = await db.background.pool.query('select owner from api_keys where hash = $1', [hash])
-  return rows[0]?.owner
+  const { rows } = await db.background.pool.query('select user_id from api_keys where hash = $1', [hash])
+  return rows[0]?.user_id
 }
 
 class ApiKeyGuard implements CanActivate {

@@ -27,7 +27,7 @@ const POST = { mayWrite: true, chosen: undefined }
 const COMMIT_WAIT = { guarantee: 'commit-wait' }
 const OWN = "the session's"
 
-/** "What a request sees" in docs/reference/sessions.md, with its exceptions. The first row that fits counts. */
+/** "What a request sees" in docs/sessions.md, with its exceptions. The first row that fits counts. */
 const TABLE = [
   // facts, guarantee, reason, primary, falls back, may leave the region
   [{ ...COMMIT_WAIT, ...OVER }, 'latest', 'outlives-request', 'last-rung', false, false],
@@ -87,7 +87,7 @@ test("a session without a request has only the application's guarantee", () => {
 })
 
 test("the manual's table has the same reasons in the same order", () => {
-  const manual = readFileSync(new URL('../../../../docs/reference/sessions.md', import.meta.url), 'utf8')
+  const manual = readFileSync(new URL('../../../../docs/sessions.md', import.meta.url), 'utf8')
   const section = manual.split('\n## ').find(each => each.startsWith('What a request sees'))
   const reasons = [...section.matchAll(/\| `([a-z-]+)` \|$/gm)].map(([, reason]) => reason)
   expect(new Set(reasons).size).toBe(5)
