@@ -26,12 +26,12 @@ export {
   type FencedCacheOptions,
   fencedCache,
 } from './modes/caches/fenced-cache.ts'
-export { type SessionCacheOptions, sessionCache } from './modes/caches/session-cache.ts'
 export { type Quorum, type QuorumOptions, quorum } from './modes/quorum/quorum.ts'
+export { type SessionCacheOptions, sessionCache } from './modes/session-cache/session-cache.ts'
+export type { SessionOptions } from './modes/sessions/needs/session-options.ts'
 export type { Freshness } from './modes/sessions/session/freshness.ts'
 export type { LastWrite } from './modes/sessions/session/last-write.ts'
 export type { Session } from './modes/sessions/session/public-session.ts'
-export type { SessionOptions } from './modes/sessions/session/session-options.ts'
 export type { Audience } from './modes/sessions/store/audience.ts'
 export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './modes/sessions/store/token-store.ts'
 export type { ConsistencyToken } from './modes/sessions/token/codec.ts'

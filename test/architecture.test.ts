@@ -74,7 +74,7 @@ const isFile = (target: string) => target.endsWith('.ts')
 
 /** What each layer may use: layers, and packages at run time. Types are free of packages' cost, not of layers. */
 const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly packages: readonly string[] }> = {
-  core: { layers: ['modes'], packages: ['lru-cache'] },
+  core: { layers: [], packages: ['lru-cache'] },
   modes: { layers: ['core'], packages: ['lru-cache'] },
   database: { layers: ['core', 'modes'], packages: [] },
   index: { layers: ['core', 'modes', 'database'], packages: [] },
@@ -151,6 +151,30 @@ const ROOMS = [
   'notices',
   'topology',
 ]
+/** The folders of `modes`, from the ground up, with two files that only some of them may use. Its other files may use all. */
+const MODE_FOLDERS = [
+  'strategies',
+  'quorum',
+  'dry-run',
+  'bookmarks',
+  'session-cache',
+  'sessions/token',
+  'sessions/needs',
+  'sessions/store',
+  'sessions/notices',
+  'sessions/floors',
+  'sessions/session',
+  'sessions/fences',
+  'regions',
+  'commit-wait',
+  'mode-context.ts',
+  'caches',
+  'options.ts',
+  'sessions',
+  'order',
+  'commits',
+  '.',
+]
 
 const PACKAGE = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
   readonly dependencies: Record<string, string>
@@ -212,6 +236,21 @@ test('the core is made of rooms, each of which uses only those below it', () => 
   expect(core.filter(file => file.split('/').length !== 3 || roomOf(file) < 0)).toEqual([])
   const wrong = imports.filter(
     ({ file, target }) => core.includes(file) && core.includes(target) && roomOf(target) > roomOf(file),
+  )
+  expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
+})
+
+test('the modes are in folders, each of which uses only those before it', () => {
+  const modes = files.filter(file => layerOf(file) === 'modes')
+  const placeOf = (file: string) => {
+    const path = file.slice('modes/'.length)
+    return MODE_FOLDERS.includes(path) ? path : dirname(path)
+  }
+  const rankOf = (file: string) => MODE_FOLDERS.indexOf(placeOf(file))
+  expect(new Set(modes.map(placeOf))).toEqual(new Set(MODE_FOLDERS))
+
+  const wrong = imports.filter(
+    ({ file, target }) => modes.includes(file) && modes.includes(target) && rankOf(target) > rankOf(file),
   )
   expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
 })

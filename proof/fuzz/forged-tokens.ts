@@ -80,7 +80,7 @@ export function isForeign({ issuer, owner }: Issued, user: string | undefined): 
 
 /**
  * The one effect that another user's genuine token may have on a session's positions: a write that the session's own `reads`
- * already include counts among its writes (`src/modes/sessions/session/other-user-floor.ts`). Returns `history` with those writes.
+ * already include counts among its writes (`src/modes/sessions/floors/other-user-floor.ts`). Returns `history` with those writes.
  */
 export function withSeenWritesOf(genuine: readonly string[], reads: Position, history: History): History {
   return genuine

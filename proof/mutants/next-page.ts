@@ -12,7 +12,7 @@ export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
     ['other-user-ignored', 'brought.otherUsersBefore', 'undefined', seesRow(SWITCH)],
     ['identify-drops-write', 'left.otherUsersBefore', 'undefined', seesRow(SWITCH, 'a browser that is identified later')],
   ]),
-  ...mutantsOf('src/modes/sessions/session/other-user-floor.ts', [
+  ...mutantsOf('src/modes/sessions/floors/other-user-floor.ts', [
     ['other-user-floor-moves', 'issuedBefore(content.issuedAt, seenAt)', 'Infinity', seesRow(SWITCH)],
     [
       'other-user-floor-stays',
@@ -22,7 +22,7 @@ export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
     ],
     ['other-user-writes-late', 'content.history.lateUntil ?? 0', '0', ofOther('covers the late writes that it announces')],
   ]),
-  ...mutantsOf('src/modes/sessions/session/floors.ts', [
+  ...mutantsOf('src/modes/sessions/floors/floors.ts', [
     ['other-user-needs-primary', 'this.#hasOtherUsers = true', '', rule(`after ${SWITCH}, a page leaves a silent primary`)],
   ]),
   ...mutantsOf('src/http/response/response-tokens.ts', [

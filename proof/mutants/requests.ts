@@ -101,7 +101,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       ['test/http/caches.test.ts', 'a stale response to a read with "s-maxage=60" gets "s-maxage=60"'],
     ],
   ]),
-  ...mutantsOf('src/modes/sessions/session/redirect-floor.ts', [
+  ...mutantsOf('src/modes/sessions/floors/redirect-floor.ts', [
     [
       'redirect-trusts-clock',
       'issuedAt + MAX_CLOCK_SKEW_MS',
@@ -130,7 +130,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       redirect('with regions, a browser sees the row in another region, and returns to a replica'),
     ],
   ]),
-  ...mutantsOf('src/modes/sessions/session/request-needs.ts', [
+  ...mutantsOf('src/modes/sessions/needs/request-needs.ts', [
     [
       'post-reads-old',
       'request.mayWrite &&',
@@ -218,7 +218,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       rule("a second mount's guarantee counts, in both directions"),
     ],
   ]),
-  ...mutantsOf('src/modes/sessions/session-mode.ts', [
+  ...mutantsOf('src/modes/session-mode.ts', [
     ['ladder-lacks-primary', "needs.primary === 'by-ladder'", 'true', rule('a ladder without the primary fails no request')],
   ]),
   ...mutantsOf('src/modes/sessions/run-session-read.ts', [['all-fall-back', 'read.needs.fallsBack', 'true', NO_PRIMARY]]),

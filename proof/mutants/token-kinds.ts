@@ -30,7 +30,7 @@ export const TOKEN_KIND_MUTANTS: readonly SourceMutant[] = [
       nextPage("a client of one user keeps another device's write in its token, for routes that name no user"),
     ],
   ]),
-  ...mutantsOf('src/modes/sessions/session/other-user-floor.ts', [
+  ...mutantsOf('src/modes/sessions/floors/other-user-floor.ts', [
     ['reads-set-floor', '{ ...history, reads: Position.zero }', 'history', twoTeams('monotonic-reads', QUIET)],
   ]),
   ...mutantsOf('src/modes/sessions/session/session-store.ts', [

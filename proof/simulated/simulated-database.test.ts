@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { sessionCache } from '../../src/modes/caches/session-cache.ts'
+import { sessionCache } from '../../src/modes/session-cache/session-cache.ts'
 import { memoryTokenStore } from '../../src/modes/sessions/store/token-store.ts'
 import type { ConsistencyToken } from '../../src/modes/sessions/token/codec.ts'
 import { notReady } from '../../src/modes/strategies/degrade.ts'

@@ -20,7 +20,7 @@ import {
 } from '../core/support/kinds.ts'
 import { checkOptions, type Kinds } from '../core/support/options.ts'
 import type { Clock } from '../core/time/clock.ts'
-import type { SessionCacheLimits } from '../modes/caches/session-cache.ts'
+import type { SessionCacheLimits } from '../modes/session-cache/session-cache.ts'
 import { SECRET } from '../modes/sessions/token/codec.ts'
 import { PRESET_NAMES, PRESETS, type PresetName } from './presets.ts'
 

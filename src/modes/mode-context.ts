@@ -2,19 +2,17 @@
 
 import type { Cluster } from '../core/cluster/cluster.ts'
 import type { EngineNode, Lease } from '../core/execution/engine.ts'
-import type { LostWrites } from '../core/execution/errors.ts'
 import type { ExecutionContext } from '../core/execution/execution-context.ts'
 import type { Guarantee } from '../core/position/guarantee.ts'
-import type { Position } from '../core/position/position.ts'
 import { COMMITTED, termsOf, type WritePolicy } from '../core/routing/write-policy.ts'
-import type { SessionCaches } from './caches/session-cache.ts'
 import type { InSync } from './commit-wait/in-sync.ts'
 import type { SampledLag } from './dry-run/replicas-off.ts'
 import type { Regions } from './regions/regions.ts'
+import type { SessionCaches } from './session-cache/session-cache.ts'
+import type { LossReporting } from './sessions/fences/fences.ts'
 import type { PendingShares } from './sessions/fences/pending-shares.ts'
-import type { Session } from './sessions/session/session.ts'
 
-export interface ModeContext<L extends Lease, N extends EngineNode<L>> extends ExecutionContext<L, N> {
+export interface ModeContext<L extends Lease, N extends EngineNode<L>> extends ExecutionContext<L, N>, LossReporting {
   readonly caches: SessionCaches
   readonly writePolicy: WritePolicy | undefined
   /** See the option of this name. */
@@ -23,9 +21,6 @@ export interface ModeContext<L extends Lease, N extends EngineNode<L>> extends E
   readonly inSync?: InSync | undefined
   /** In a dry run: the last samples of the replicas' lag. */
   readonly sampledLag?: () => SampledLag | undefined
-  readonly lostWrites: LostWrites
-  /** Called when a session has been told that its write at `position` is lost, or possibly lost. */
-  readonly onLostWrite: (session: Session, position: Position) => void
   /** The other regions that take writes. Default: there are none. */
   readonly regions?: Regions | undefined
   /** Default: `db.shareWrites()` stores nothing. */

@@ -20,11 +20,11 @@ import type { ModeContext } from './mode-context.ts'
 import { Callers } from './order/callers.ts'
 import { trackerOf } from './order/tracked-read.ts'
 import type { Scope } from './scope.ts'
+import { SessionMode, type SessionModeParts } from './session-mode.ts'
 import { Fences } from './sessions/fences/fences.ts'
 import type { Session as PublicSession } from './sessions/session/public-session.ts'
 import { Session } from './sessions/session/session.ts'
 import { SessionGate } from './sessions/session-gate.ts'
-import { SessionMode, type SessionModeParts } from './sessions/session-mode.ts'
 import { SessionPositions } from './sessions/session-positions.ts'
 
 /** Every session extends our class, although the author of an engine sees only its public members. */

@@ -4,8 +4,8 @@ import type { Lease } from '../core/execution/engine.ts'
 import type { ModeRead } from '../core/seam/mode.ts'
 import type { RouteOptions } from '../core/seam/read-options.ts'
 import type { PlainWriteOptions } from '../core/seam/write-options.ts'
+import type { Bookmark } from './bookmarks/bookmark.ts'
 import type { OwnValue } from './caches/own-values.ts'
-import type { Bookmark } from './order/bookmark.ts'
 import type { Session } from './sessions/session/session.ts'
 
 export interface OrderOptions extends RouteOptions {

@@ -91,7 +91,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'fork-forgets-a-floor',
     breaks: "a fork has the positions of its origin, but not the token store's floor",
     edits: [
-      { file: 'src/modes/sessions/session/floors.ts', find: 'fork.#ofStore = this.#ofStore', replace: '' },
+      { file: 'src/modes/sessions/floors/floors.ts', find: 'fork.#ofStore = this.#ofStore', replace: '' },
       {
         file: 'src/modes/sessions/session/causal-history.ts',
         find: 'fork.#history = this.#history',
@@ -204,12 +204,12 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: "the session cache ignores the author, so every user gets an author's own values",
     edits: [
       {
-        file: 'src/modes/caches/session-cache.ts',
+        file: 'src/modes/session-cache/session-cache.ts',
         find: 'return this.#byAuthor.get(author)?.entries.get(key)',
         replace: "return this.#of('').entries.get(key)",
       },
       {
-        file: 'src/modes/caches/session-cache.ts',
+        file: 'src/modes/session-cache/session-cache.ts',
         find: 'const { entries } = this.#of(author)',
         replace: "const { entries } = this.#of('')",
       },
@@ -221,7 +221,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: 'src/modes/caches/own-values.ts', find: 'shows(entry, needed) && ', replace: '' },
       {
-        file: 'src/modes/caches/session-cache.ts',
+        file: 'src/modes/session-cache/session-cache.ts',
         find: 'if (position === undefined || entry.position.includes(position))',
         replace: 'if (false)',
       },

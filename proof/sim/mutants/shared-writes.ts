@@ -2,7 +2,7 @@
 import type { Mutant } from './mutant.ts'
 
 const STORE = 'src/modes/sessions/store/shared-writes.ts'
-const FLOOR = 'src/modes/sessions/session/object-floor.ts'
+const FLOOR = 'src/modes/sessions/floors/object-floor.ts'
 const PENDING = 'src/modes/sessions/fences/pending-shares.ts'
 
 function mutant(name: string, breaks: string, file: string, find: string, replace: string): Mutant {

@@ -1,6 +1,6 @@
 /**
  * Remembers positions of the primary by wall clock time. A position that was sampled after some time includes every commit
- * that was acknowledged by then (`session/timed-floor.ts`).
+ * that was acknowledged by then (`floors/timed-floor.ts`).
  *
  * `PrimaryLog` cannot serve for this. It is cleared after each idle period, and its monotonic clock may stand still while a
  * serverless platform freezes the process, which would make an old position look recent.

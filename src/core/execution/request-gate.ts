@@ -1,4 +1,4 @@
-/** Holds the requests of a process that was idle, until all servers have been asked for their state (`database/watch.ts`). */
+/** Holds the requests of a process that was idle, until all servers have been asked for their state (`topology/watch.ts`). */
 
 import { untilAborted } from '../time/until-aborted.ts'
 

@@ -44,7 +44,7 @@ export class ApplicationPools<T extends DatabaseTypes> {
     )
   }
 
-  /** A job may write by what it reads, so commit wait is not enough for it (`modes/sessions/session/request-needs.ts`). */
+  /** A job may write by what it reads, so commit wait is not enough for it (`modes/sessions/needs/request-needs.ts`). */
   get withoutSession(): Scope {
     return isTokenless(this.#guarantee) ? 'latest' : 'primary'
   }

@@ -10,7 +10,7 @@
  * ordinary user depend on it.
  *
  * **What is sound.** This file finds a time before which all writes of expired cookies were acknowledged. Reads then need a
- * position that the primary reported after that time (`modes/sessions/session/timed-floor.ts`). Time only chooses that position. It
+ * position that the primary reported after that time (`modes/sessions/floors/timed-floor.ts`). Time only chooses that position. It
  * never stands for a replica's progress. Two bounds hold, and the earlier one counts:
  *
  * 1. A cookie that has expired was set a minute ago, after its write. A response that removes a cookie sets one that includes

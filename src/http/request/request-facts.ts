@@ -1,6 +1,6 @@
-/** Takes from an HTTP request the facts that decide what its reads must see: see `modes/sessions/session/request-needs.ts`. */
+/** Takes from an HTTP request the facts that decide what its reads must see: see `modes/sessions/needs/request-needs.ts`. */
 import type { Precaution } from '../../core/events/primary-reason.ts'
-import type { RequestFacts } from '../../modes/sessions/session/request-needs.ts'
+import type { RequestFacts } from '../../modes/sessions/needs/request-needs.ts'
 import type { HeaderReader } from '../protocol/headers.ts'
 
 /** The request, as a log line names it. */

@@ -8,11 +8,11 @@ import type { ScopeId } from '../../core/position/scope-id.ts'
 import type { CachedResult } from '../../core/seam/cached-result.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
+import type { CacheEntry } from '../session-cache/cache-entry.ts'
+import type { KeptValue, KeptWrite, SessionCaches } from '../session-cache/session-cache.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { allWrites, neededBy } from '../sessions/token/history.ts'
-import type { CacheEntry } from './cache-entry.ts'
 import { deepCopy } from './deep-copy.ts'
-import type { KeptValue, KeptWrite, SessionCaches } from './session-cache.ts'
 
 export interface OwnValuesContext {
   readonly caches: SessionCaches

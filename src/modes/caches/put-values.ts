@@ -10,13 +10,13 @@ import type { ReadFacts } from '../../core/seam/read-needs.ts'
 import { describeError } from '../../core/support/describe-error.ts'
 import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
 import type { ModeContext } from '../mode-context.ts'
+import type { CacheEntry, PutValue } from '../session-cache/cache-entry.ts'
+import { type KeptValue, sessionCache } from '../session-cache/session-cache.ts'
 import { fenceOf } from '../sessions/fences/fence-of.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { allWrites, neededBy } from '../sessions/token/history.ts'
-import type { CacheEntry, PutValue } from './cache-entry.ts'
 import { deepCopy } from './deep-copy.ts'
 import { asRows, isNewEnough, noteHit, publishCacheUse } from './own-values.ts'
-import { type KeptValue, sessionCache } from './session-cache.ts'
 
 type Context = ModeContext<Lease, EngineNode<Lease>>
 

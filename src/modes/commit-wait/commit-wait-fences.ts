@@ -1,20 +1,21 @@
 /** The fence of a read with commit wait: a recent position of the primary (`recent-fences.ts`), or else that of `latest`. */
 
 import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import { fenceAt, type LatestFences } from '../../core/latest/latest-fences.ts'
 import { Position } from '../../core/position/position.ts'
 import { admits, entriesOf, type Fence, opens, positionOf, splitPosition } from '../../core/routing/fence.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
 import type { ModeRead } from '../../core/seam/mode.ts'
-import type { ModeContext } from '../mode-context.ts'
+import type { Regions } from '../regions/regions.ts'
 import type { Fences } from '../sessions/fences/fences.ts'
 import { latestWithOwn } from '../sessions/fences/latest-with-own.ts'
 import type { Session } from '../sessions/session/session.ts'
 import type { RecentFence, RecentFences } from './recent-fences.ts'
 
 interface Parts {
-  readonly context: ModeContext<Lease, EngineNode>
+  readonly context: ExecutionContext<Lease, EngineNode> & { readonly regions?: Regions | undefined }
   readonly latest: LatestFences<Lease, EngineNode>
   readonly fences: Fences
   /** `undefined`: commit wait is not configured. */

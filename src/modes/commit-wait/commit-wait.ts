@@ -40,7 +40,7 @@
  *
  * - `commit-wait/commit-wait-parts.ts` connects commit wait to an engine.
  * - `modes/commits/tracked-write.ts` and `modes/commits/tracked-step.ts` begin the holds.
- * - `core/latest/latest-fences.ts` gives a read its fence. `modes/order/bookmark.ts` records what a caller has seen.
+ * - `core/latest/latest-fences.ts` gives a read its fence. `modes/bookmarks/bookmark.ts` records what a caller has seen.
  * - `modes/caches/fenced-cache.ts` needs the primary's present position, because writes do not wait for caches.
  * - `engines/postgres` and `engines/mysql` publish the entries: `server/entries.ts`, `connections/entry-board.ts`.
  * - `engines/sql/pool/held-rows.ts` holds a write's rows. `engines/sql/admin/entry-findings.ts` serves `tidemark status`.

@@ -8,8 +8,8 @@
 import type { OperatorLog } from '../../core/events/operator-log.ts'
 import { isTokenless } from '../../core/position/guarantee.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
-import type { RequestFacts } from '../sessions/session/request-needs.ts'
-import { routeOf } from '../sessions/session/route-of.ts'
+import type { RequestFacts } from '../sessions/needs/request-needs.ts'
+import { routeOf } from '../sessions/needs/route-of.ts'
 import type { Session } from '../sessions/session/session.ts'
 
 /** A route is logged at this number of commits in one request, and again whenever the number doubles. */

@@ -11,9 +11,9 @@ import { Position } from '../../core/position/position.ts'
 import { entriesOf, type Fence, splitPosition } from '../../core/routing/fence.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { FenceChange, Walk } from '../../core/walk/walk.ts'
+import { type Bookmark, neededOn } from '../bookmarks/bookmark.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
 import type { ReadInOrder } from '../options.ts'
-import { type Bookmark, neededOn } from './bookmark.ts'
 import type { BoundRead, Callers, OrderedRead } from './callers.ts'
 
 /** After this many consecutive reads, a wait for a replica is worthwhile. */

@@ -19,8 +19,8 @@
  */
 import type { Node } from '../../core/node/node.ts'
 import { isReadable, isTooOld } from '../../core/routing/pick-replica.ts'
+import { Bookmark } from '../bookmarks/bookmark.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
-import { Bookmark } from './bookmark.ts'
 
 const REVIEW_EVERY_MS = 5_000
 /** After a return, reads wait for about the replica's lag. */

@@ -4,7 +4,7 @@
  * **The race.** A page lists orders on the primary, because the replica lacks the user's last write. That write arrives, and
  * the page loads the buyers from the replica. Both servers satisfy the fence, but the newest order's buyer is missing.
  *
- * **The rule** is commit wait's (`commit-wait/callers.ts`): a request may always stay on its server or go to the primary. Any
+ * **The rule** is commit wait's (`order/callers.ts`): a request may always stay on its server or go to the primary. Any
  * other server must have the *ceiling* of what the request has seen. The ceiling is in a bookmark, and not in the session's
  * positions, because a token would pass it on to the user's later requests.
  *
@@ -21,7 +21,7 @@
  * - A read that the application keeps off the primary is not bound, nor is any read while the primary is down. Both could fail.
  *   A read that is on the primary for this rule does not wait for a primary that has gone silent (`execution/in-flight.ts`).
  * - The servers behind a balanced address count as one. To tell them apart, each read would need a position query.
- * - Outside a request, only the read pool is bound (`commit-wait/read-pool-bookmarks.ts`).
+ * - Outside a request, only the read pool is bound (`order/read-pool-bookmarks.ts`).
  */
 
 import type { PrimaryReason } from '../../core/events/primary-reason.ts'
@@ -37,12 +37,12 @@ import { isReadable } from '../../core/routing/pick-replica.ts'
 import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../../core/routing/primary.ts'
 import type { ModeRead } from '../../core/seam/mode.ts'
 import type { FenceChange, Raise, Walk } from '../../core/walk/walk.ts'
+import { type Bookmark, neededOn, type Seen } from '../bookmarks/bookmark.ts'
+import type { Pace } from '../bookmarks/pace.ts'
 import type { CommitWaitContext } from '../commit-wait/context.ts'
 import type { ReadInOrder } from '../options.ts'
 import type { Session } from '../sessions/session/session.ts'
-import { type Bookmark, neededOn, type Seen } from './bookmark.ts'
 import type { BoundRead, Callers, OrderedRead } from './callers.ts'
-import type { Pace } from './pace.ts'
 import { LastingBookmark } from './read-pool-bookmarks.ts'
 
 interface Parts {

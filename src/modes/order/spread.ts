@@ -8,7 +8,7 @@ import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Node } from '../../core/node/node.ts'
 import { type Fence, isOvertaken, opens } from '../../core/routing/fence.ts'
 import { isReadable } from '../../core/routing/pick-replica.ts'
-import type { Bookmark } from './bookmark.ts'
+import type { Bookmark } from '../bookmarks/bookmark.ts'
 
 const ROUND_MS = 1_000
 

@@ -2,7 +2,7 @@
  * Decides when a session's request may start. Normally that is at once. In three cases the request waits first:
  *
  * - The session's caller floods this process: until it is that caller's turn (`core/fairness/admission.ts`).
- * - The process was idle: until all servers have been asked for their state (`core/database/watch.ts`).
+ * - The process was idle: until all servers have been asked for their state (`core/topology/watch.ts`).
  * - The session has written in another region: until the write has arrived here, or a time limit ends (`regions/regions.ts`).
  */
 

@@ -3,8 +3,8 @@
 import { Position } from '../../core/position/position.ts'
 import { number } from '../../core/support/kinds.ts'
 import { checkOptions, type Kinds } from '../../core/support/options.ts'
-import { userKey } from '../../modes/sessions/session/user-key.ts'
 import { DEFAULT_RETAIN_MS, type TokenStore } from '../../modes/sessions/store/token-store.ts'
+import { userKey } from '../../modes/sessions/store/user-key.ts'
 import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, type RunScript, scriptRunner } from './redis-client.ts'
 import { CHECK, DROP, FIELD, GET, OLDEST, RAISE, RANGE, SWEEP } from './token-scripts.ts'
 

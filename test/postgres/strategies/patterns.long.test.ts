@@ -8,7 +8,7 @@ import { COMMITTED, NotAppliedError } from '../../../src/core/routing/write-poli
 import { systemClock } from '../../../src/core/time/clock.ts'
 import { SESSION_CACHE } from '../../../src/core/walk/outcome-of.ts'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
-import { sessionCache } from '../../../src/modes/caches/session-cache.ts'
+import { sessionCache } from '../../../src/modes/session-cache/session-cache.ts'
 import { appliedOn } from '../../../src/modes/strategies/applied-on.ts'
 import { replica } from '../../../src/modes/strategies/replica.ts'
 import { sticky } from '../../../src/modes/strategies/sticky.ts'

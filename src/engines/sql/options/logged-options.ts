@@ -1,6 +1,6 @@
 /** Carries a statement's entry of the log (`core/events/statement-log.ts`) in its options, to the code that sends it. */
 import { type LoggedStatement, statementLog } from '../../../core/events/statement-log.ts'
-import { routeOf } from '../../../modes/sessions/session/route-of.ts'
+import { routeOf } from '../../../modes/sessions/needs/route-of.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { StatementOptions } from './query-options.ts'
 

@@ -49,7 +49,7 @@ export function shareOfStatement(classified: SqlClassified, { side, share }: Sta
  * Completes a statement's options, which already include those of `db.withOptions()`.
  *
  * A session's statement on the replica pool opts in, unless it has a guarantee of its own. That only removes the rule for a
- * request's method, so it weakens nothing else (`modes/sessions/session/request-needs.ts`).
+ * request's method, so it weakens nothing else (`modes/sessions/needs/request-needs.ts`).
  *
  * The primary pool does not use `on: 'primary'`, which would make each read in a transaction count as a write.
  */

@@ -29,8 +29,8 @@
  */
 
 import { COMMITTED } from '../../../core/routing/write-policy.ts'
-import type { KeptValue } from '../../../modes/caches/session-cache.ts'
 import type { Scope } from '../../../modes/scope.ts'
+import type { KeptValue } from '../../../modes/session-cache/session-cache.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import { asPoolWork, isListener } from '../connections/repeated-set-up.ts'
 import { needsEntry, withEntry } from '../options/logged-options.ts'

@@ -1,6 +1,6 @@
 /** Keeps the reads of a checked-out client from going backwards, in the modes that promise that. */
 
-import { Bookmark } from '../../../modes/order/bookmark.ts'
+import { Bookmark } from '../../../modes/bookmarks/bookmark.ts'
 import { orderBookmarkOf } from '../../../modes/order/request-order.ts'
 import type { Scope } from '../../../modes/scope.ts'
 import type { StatementOptions } from '../options/query-options.ts'

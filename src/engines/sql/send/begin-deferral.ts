@@ -12,7 +12,7 @@
 import { withoutSettingValues } from '../../../core/events/without-setting-values.ts'
 import type { ReadFacts } from '../../../core/seam/read-needs.ts'
 import type { Scope } from '../../../modes/scope.ts'
-import { routeOf } from '../../../modes/sessions/session/route-of.ts'
+import { routeOf } from '../../../modes/sessions/needs/route-of.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 import type { TransactionModes } from '../statement/transaction-modes.ts'
 

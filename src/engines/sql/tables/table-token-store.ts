@@ -14,8 +14,8 @@ import { ConfigurationError } from '../../../core/support/errors.ts'
 import { number } from '../../../core/support/kinds.ts'
 import { checkOptions, withDefaults } from '../../../core/support/options.ts'
 import { batched } from '../../../core/time/batched.ts'
-import { userKey } from '../../../modes/sessions/session/user-key.ts'
 import { DEFAULT_RETAIN_MS, type TokenStore } from '../../../modes/sessions/store/token-store.ts'
+import { userKey } from '../../../modes/sessions/store/user-key.ts'
 import { tableName } from './table-name.ts'
 
 /**

@@ -5,27 +5,35 @@
 
 import { publish } from '../../../core/events/events.ts'
 import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
-import { LostWriteError, NotArrivedError } from '../../../core/execution/errors.ts'
+import { LostWriteError, type LostWrites, NotArrivedError } from '../../../core/execution/errors.ts'
+import type { ExecutionContext } from '../../../core/execution/execution-context.ts'
 import { positionOfWriter } from '../../../core/execution/position-of-writer.ts'
 import type { PrimaryAccess } from '../../../core/execution/primary-access.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { type Fence, keptOf } from '../../../core/routing/fence.ts'
-import type { ModeContext } from '../../mode-context.ts'
-import { endAppliedRedirect } from '../session/redirect-floor.ts'
+import { endAppliedRedirect } from '../floors/redirect-floor.ts'
 import type { Session } from '../session/session.ts'
 import { neededBy } from '../token/history.ts'
 import { fenceOf } from './fence-of.ts'
 import { withFloor } from './floors.ts'
 import { prepareOnPrimary, prepareSession } from './prepare-session.ts'
 
+/** How a database reports the writes that its sessions have lost. */
+export interface LossReporting {
+  readonly lostWrites: LostWrites
+  /** Called when a session has been told that its write at `position` is lost, or possibly lost. */
+  readonly onLostWrite: (session: Session, position: Position) => void
+}
+
+type Context = ExecutionContext<Lease, EngineNode> & LossReporting
 type Primary = Pick<PrimaryAccess<Lease, EngineNode>, 'acquire'>
 
 export class Fences {
-  readonly #context: ModeContext<Lease, EngineNode>
+  readonly #context: Context
   readonly #primary: Primary
 
-  constructor(context: ModeContext<Lease, EngineNode>, primary: Primary) {
+  constructor(context: Context, primary: Primary) {
     this.#context = context
     this.#primary = primary
   }

@@ -1,5 +1,5 @@
 /**
- * Keeps a floor from failing a read, because it is only Tidemark's own precaution. `session/floors.ts` lists the floors.
+ * Keeps a floor from failing a read, because it is only Tidemark's own precaution. `floors/floors.ts` lists the floors.
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { Node } from '../../../core/node/node.ts'

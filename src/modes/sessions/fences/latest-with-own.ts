@@ -1,4 +1,4 @@
-/** Joins the fence of `latest` with a session's own. A WebSocket, for one, becomes `latest` in `session/request-needs.ts`. */
+/** Joins the fence of `latest` with a session's own. A WebSocket, for one, becomes `latest` in `needs/request-needs.ts`. */
 
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import type { DefaultModeParts } from '../../../core/latest/default-mode.ts'

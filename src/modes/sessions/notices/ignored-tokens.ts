@@ -4,7 +4,7 @@ import type { TokenRejection } from '../../../core/events/events.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import { type Guarantee, isTokenless } from '../../../core/position/guarantee.ts'
 import { describeValue } from '../../../core/support/describe-value.ts'
-import type { SessionOptions } from '../session/session-options.ts'
+import type { SessionOptions } from '../needs/session-options.ts'
 
 const OTHER_SECRET =
   "db.session() ignored a token that was signed with another secret, so its reads may miss that token's writes. Give all " +

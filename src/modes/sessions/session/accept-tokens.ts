@@ -3,11 +3,11 @@
 import type { TokenRejection } from '../../../core/events/events.ts'
 import { publish } from '../../../core/events/events.ts'
 import { MAX_OFFSET } from '../../../core/position/position.ts'
+import { type OtherUserToken, otherUserFloor, withWritesSeen } from '../floors/other-user-floor.ts'
+import { joinRedirects, type Redirect, redirectOf } from '../floors/redirect-floor.ts'
 import type { ConsistencyToken, TokenCodec, TokenOptions } from '../token/codec.ts'
 import { allWrites, EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.ts'
 import { type TokenContent, TokenRejectedError } from '../token/layout.ts'
-import { type OtherUserToken, otherUserFloor, withWritesSeen } from './other-user-floor.ts'
-import { joinRedirects, type Redirect, redirectOf } from './redirect-floor.ts'
 
 const ANY_SIGNED: TokenOptions = Object.freeze({ forAnybody: true, evenFromFuture: true })
 

@@ -1,9 +1,9 @@
 /** The class that an engine's sessions extend, with the types that `tidemark/engine` publishes. */
 
 import type { Clock } from '../../../core/time/clock.ts'
+import type { SessionOptions } from '../needs/session-options.ts'
 import type { Session as PublicSession } from './public-session.ts'
 import { Session as SessionImpl, type Tokens } from './session.ts'
-import type { SessionOptions } from './session-options.ts'
 
 /** What all sessions of one database share. Take it from `Database.sessions`, and pass it on unchanged. */
 export interface SessionContext {

@@ -8,6 +8,8 @@ import { incarnationPart } from '../../../core/position/executed.ts'
 import { MAX_OFFSET, Position, type PositionEntry } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { translate } from '../../../core/routing/fence.ts'
+import { type FloorContext, Floors } from '../floors/floors.ts'
+import type { Redirect } from '../floors/redirect-floor.ts'
 import {
   allWrites,
   EMPTY_HISTORY,
@@ -20,8 +22,6 @@ import {
   someTimeline,
   UNCERTAIN_HISTORY,
 } from '../token/history.ts'
-import { type FloorContext, Floors } from './floors.ts'
-import type { Redirect } from './redirect-floor.ts'
 
 /**
  * A placeholder for writes that the user may have made in other regions, at unknown positions. Tokens carry it until

@@ -8,6 +8,9 @@
 import { DEFAULT_NAME, publish } from '../../../core/events/events.ts'
 import { isTokenless } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
+import { inheritedRedirect, type Redirect } from '../floors/redirect-floor.ts'
+import type { TimedFloor } from '../floors/timed-floor.ts'
+import type { SessionOptions } from '../needs/session-options.ts'
 import type { ConsistencyToken } from '../token/codec.ts'
 import {
   allWrites,
@@ -20,11 +23,8 @@ import {
 } from '../token/history.ts'
 import { type AcceptedTokens, type AcceptOptions, acceptTokens } from './accept-tokens.ts'
 import { type CausalHistory, SOMEWHERE } from './causal-history.ts'
-import { inheritedRedirect, type Redirect } from './redirect-floor.ts'
 import type { SessionNeeds } from './session-needs.ts'
-import type { SessionOptions } from './session-options.ts'
 import type { SharedBySessions } from './shared-by-sessions.ts'
-import type { TimedFloor } from './timed-floor.ts'
 
 /** How far the clock of the host that reads a token may be ahead, without ending its late writes too early. */
 const CLOCKS_MAY_DIFFER_MS = 5_000

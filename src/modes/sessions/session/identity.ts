@@ -1,7 +1,7 @@
 /** Who a session acts for: a user, or a visitor who is known only by an address. */
 import type { Caller } from '../../../core/fairness/fair-queue.ts'
-import type { Author } from '../../caches/session-cache.ts'
-import type { SessionOptions } from './session-options.ts'
+import type { Author } from '../../session-cache/session-cache.ts'
+import type { SessionOptions } from '../needs/session-options.ts'
 
 export class Identity {
   readonly #address: SessionOptions['address']

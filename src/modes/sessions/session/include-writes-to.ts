@@ -4,10 +4,10 @@ import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { ReadNeeds } from '../../../core/seam/read-needs.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { checkOptions } from '../../../core/support/options.ts'
+import { ObjectFloor } from '../floors/object-floor.ts'
 import { OBJECT_NAME } from '../store/object-name.ts'
 import { keyOfObject } from '../store/shared-writes.ts'
 import type { CausalHistory } from './causal-history.ts'
-import { ObjectFloor } from './object-floor.ts'
 import type { SharedBySessions } from './shared-by-sessions.ts'
 
 interface Reader {

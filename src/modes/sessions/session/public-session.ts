@@ -5,11 +5,11 @@ import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import type { WritePolicy } from '../../../core/routing/write-policy.ts'
+import type { SessionOptions } from '../needs/session-options.ts'
 import type { ConsistencyToken } from '../token/codec.ts'
 import type { History } from '../token/history.ts'
 import type { Freshness } from './freshness.ts'
 import type { LastWrite } from './last-write.ts'
-import type { SessionOptions } from './session-options.ts'
 import type { UserId } from './user-id.ts'
 
 /**

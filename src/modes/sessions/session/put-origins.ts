@@ -1,5 +1,5 @@
-/** The writes that a value of `session.put()` may come from. `transaction/pending-puts.ts` and `caches/put-values.ts` have the rules. */
-import type { Author, KeptValue } from '../../caches/session-cache.ts'
+/** The writes that a value of `session.put()` may come from. `caches/pending-puts.ts` and `caches/put-values.ts` have the rules. */
+import type { Author, KeptValue } from '../../session-cache/session-cache.ts'
 import type { History } from '../token/history.ts'
 
 /** An open transaction, which holds values until its commit. */

@@ -1,5 +1,5 @@
 import { Requester } from '../../../core/walk/requester.ts'
-import { Bookmark } from '../../order/bookmark.ts'
+import { Bookmark } from '../../bookmarks/bookmark.ts'
 import { FailedWaits } from './failed-waits.ts'
 
 /** What a session shares with its forks, because they work for one request. No token carries any of it. */

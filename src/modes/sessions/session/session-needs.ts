@@ -3,8 +3,8 @@
 import { type Guarantee, isTokenless } from '../../../core/position/guarantee.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
-import type { RequestFacts, SessionFacts } from './request-needs.ts'
-import type { SessionOptions } from './session-options.ts'
+import type { RequestFacts, SessionFacts } from '../needs/request-needs.ts'
+import type { SessionOptions } from '../needs/session-options.ts'
 import type { SharedBySessions } from './shared-by-sessions.ts'
 
 const NO_COMMIT_WAIT =

@@ -1,11 +1,11 @@
 import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { Clock } from '../../../core/time/clock.ts'
+import type { PositionAfter } from '../floors/timed-floor.ts'
 import type { IgnoredTokens } from '../notices/ignored-tokens.ts'
 import type { SharedWrites } from '../store/shared-writes.ts'
 import type { StoredPositions } from '../store/stored-positions.ts'
 import type { TokenCodec } from '../token/codec.ts'
-import type { PositionAfter } from './timed-floor.ts'
 
 /** What all sessions of one database share. `S`: the class of the sessions. */
 export interface SharedBySessions<S> {

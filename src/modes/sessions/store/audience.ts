@@ -3,7 +3,7 @@
 import { describeValue } from '../../../core/support/describe-value.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { checkOptions, type Kind, type Kinds } from '../../../core/support/options.ts'
-import { SESSION_OPTIONS } from '../session/session-options.ts'
+import { SESSION_OPTIONS } from '../needs/session-options.ts'
 import { OBJECT_NAME } from './object-name.ts'
 import { keyOfObject } from './shared-writes.ts'
 

@@ -92,14 +92,14 @@ export interface TokenContent {
   readonly history: History
   /**
    * When the token was issued, by the issuing host's clock, in milliseconds since 1970. It never proves that a replica has
-   * a write. For the token of a redirect, it bounds the time of the floor (`session/redirect-floor.ts`).
+   * a write. For the token of a redirect, it bounds the time of the floor (`floors/redirect-floor.ts`).
    */
   readonly issuedAt: number
   /** Says which secret signed the token. */
   readonly keyId: Uint8Array
   /** A hash of the user or tenant that the token is bound to. `undefined` when it is bound to nobody. */
   readonly binding: Uint8Array | undefined
-  /** `history` is uncertain only because of a redirect, so a floor can replace that (`session/redirect-floor.ts`). */
+  /** `history` is uncertain only because of a redirect, so a floor can replace that (`floors/redirect-floor.ts`). */
   readonly isOfRedirect?: boolean | undefined
 }
 

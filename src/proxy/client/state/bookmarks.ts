@@ -5,7 +5,7 @@
  */
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
 import { type Source, sourceOf } from '../../../core/node/source.ts'
-import { Bookmark } from '../../../modes/order/bookmark.ts'
+import { Bookmark } from '../../../modes/bookmarks/bookmark.ts'
 import { requestBookmarkOf, requestSourceOf } from '../../../modes/order/request-order.ts'
 import type { ReadScope } from '../../../modes/scope.ts'
 import type { Context } from '../../backend/context.ts'

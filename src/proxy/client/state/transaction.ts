@@ -16,7 +16,7 @@
  * read. `now()` is then later than the first read by at most the time that the BEGIN travels, however long the client works.
  */
 
-import { Bookmark } from '../../../modes/order/bookmark.ts'
+import { Bookmark } from '../../../modes/bookmarks/bookmark.ts'
 import type { ServerConnection } from '../../backend/server-connection.ts'
 import { WireStep } from '../../backend/step.ts'
 import * as wire from '../../wire/index.ts'
