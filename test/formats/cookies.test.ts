@@ -38,8 +38,8 @@ describe('d6ced1e', () => {
     expect(neededWith(JARS['d6ced1e: write'], HOUR)).toMatchObject(exactly(400n))
   })
 
-  test('an old stamp that `seen` confirms needs only the position in that cookie', () => {
-    expect(neededWith(JARS['d6ced1e: write, and a page two minutes later'], HOUR)).toMatchObject(exactly(200n))
+  test('an old stamp that `seen` confirms needs the same', () => {
+    expect(neededWith(JARS['d6ced1e: write, and a page two minutes later'], HOUR)).toMatchObject(exactly(400n))
   })
 })
 

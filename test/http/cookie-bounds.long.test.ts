@@ -431,7 +431,7 @@ describe('old cookies', () => {
     site.now += MINUTE
     site.commit()
     site.now += MINUTE
-    expect(site.history).toMatchObject({ uncertain: false, writes: at(isConfirmed ? 3 : 4) })
+    expect(site.history).toMatchObject({ uncertain: false, writes: at(4) })
     expect(site.visit('read').lines).toEqual([])
 
     site.visit('write')

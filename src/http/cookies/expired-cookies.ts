@@ -35,8 +35,8 @@
  *   last issued a token. If another one did so after the request of `last`, or shortly before it, the session is uncertain and
  *   asks all regions. The token that results ends this. A user who stays in one region never asks another.
  *
- * **Older releases.** 0.6.0 reads the same `last`, and asks the primary unless it is recent. It then sets `seen`, whose token
- * is complete as long as the stamps match. 0.5.0 reads only the fallback cookie, which makes it ask the primary.
+ * **Older releases.** 0.6.0 reads the same `last`, and asks the primary unless it is recent. It then sets `seen`, which the
+ * floor makes unnecessary. 0.5.0 reads only the fallback cookie, which makes it ask the primary.
  *
  * **Known limits.** A failover reports a loss only for the tokens that are left. And a lagging replica may serve without one of
  * several concurrent writes in these cases:
@@ -92,7 +92,7 @@ export function allowForExpiredCookies(session: Session, browser: BrowserState):
 /** Whether `last` and the token cookies together include all writes of the session's user. */
 function isComplete(last: Last, session: Session, browser: BrowserState): boolean {
   const isRecent = !last.isPartial && browser.now - last.beganAt < TRANSIT_MS && isHeld(last, browser)
-  return (last.isConfirmed || isRecent) && isOnlyUser(last.token, session)
+  return isRecent && isOnlyUser(last.token, session)
 }
 
 /** A token says nothing about the expired tokens of another user of the browser. */

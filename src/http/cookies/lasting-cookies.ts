@@ -6,7 +6,7 @@
  * - The fallback is a constant uncertain token. It counts only without `last`, which 0.5.0 cannot read.
  * - `late-<seconds>` has a token that announces late writes.
  * - `region-<hash>` has an empty token, whose issue time is when that region last set a token cookie.
- * - `seen-<key>` is set only by 0.6.0. It repeats the stamp of `last`, with a token that includes all earlier ones.
+ * - `seen-<key>` is set only by 0.6.0. Its token is ignored, because the floor of `last` covers the same writes.
  */
 import { hash } from 'node:crypto'
 import type { Session } from '../../modes/sessions/session/session.ts'
@@ -29,52 +29,28 @@ const REGION_NAME = /^region-[\w-]{5}$/
 /** An uncertain token without a user, issued at time 0. */
 const FALLBACK = /^AQ[E-H][\w-]{5}A{8}[\w-]{1,40}$/
 
-interface Stamped {
-  readonly stamp: string
-  readonly token: string
-}
-
 /** The content of a cookie `last`. */
 export interface Last extends Stamp {
   readonly token: string
-  /** The token is that of a matching `seen`. */
-  readonly isConfirmed: boolean
 }
 
 /** The lasting cookies of one secret. A browser sends a name twice after `cookie.domain` or `cookie.path` has changed. */
 class Group {
   readonly key: string
-  readonly last: Stamped[] = []
-  readonly seen: Stamped[] = []
+  /** Oldest first. */
+  readonly lasts: Last[] = []
   readonly names = new Set<string>()
   fallback: string | undefined
-  #lasts: readonly Last[] | undefined
 
   constructor(key: string) {
     this.key = key
   }
 
-  /** Oldest first. Call this after all cookies have been added. */
-  get lasts(): readonly Last[] {
-    this.#lasts ??= this.#readLasts()
-    return this.#lasts
-  }
-
-  #readLasts(): readonly Last[] {
-    const confirmed = this.#confirmation()
-    const lasts = this.last.map(({ stamp, token }) => {
-      const { beganAt, answeredAt, isPartial } = parseStamp(stamp)
-      return { beganAt, answeredAt, isPartial, token: confirmed?.token ?? token, isConfirmed: confirmed !== undefined }
-    })
-    return lasts.sort((a, b) => a.beganAt - b.beganAt)
-  }
-
-  /** The cookie `seen` that repeats the stamps of all cookies `last`. */
-  #confirmation(): Stamped | undefined {
-    if (this.seen.length === 0) return undefined
-
-    const stamps = this.last.map(({ stamp }) => stamp).sort()
-    return this.seen.find(({ stamp }) => stamp === stamps.join('_'))
+  addLast(value: string): void {
+    const dot = value.indexOf('.')
+    const { beganAt, answeredAt, isPartial } = parseStamp(value.slice(0, dot))
+    this.lasts.push({ beganAt, answeredAt, isPartial, token: value.slice(dot + 1) })
+    this.lasts.sort((a, b) => a.beganAt - b.beganAt)
   }
 
   get time(): number {
@@ -87,8 +63,8 @@ class Group {
 
   /** No response can overwrite an older `last`, so its token would report a lost write for ever. The floor covers it. */
   get tokens(): readonly string[] {
-    if (this.newest !== undefined) return [this.newest.token]
-    return this.fallback === undefined ? this.seen.map(({ token }) => token) : [this.fallback]
+    const token = this.newest?.token ?? this.fallback
+    return token === undefined ? [] : [token]
   }
 
   /** Whether the session's database has this secret. */
@@ -118,8 +94,7 @@ export class LastingCookies {
 
     if (STAMPED_NAME.test(name) && STAMPED_VALUE.test(value)) {
       const group = this.#groupWith(name, name.slice('last-'.length))
-      const dot = value.indexOf('.')
-      group[name.startsWith('last-') ? 'last' : 'seen'].push({ stamp: value.slice(0, dot), token: value.slice(dot + 1) })
+      if (name.startsWith('last-')) group.addLast(value)
     } else if (LATE_NAME.test(name)) {
       this.#late.push(cookie)
     } else if (REGION_NAME.test(name)) {
@@ -175,7 +150,7 @@ export class LastingCookies {
     const unknown = others.filter(group => !group.isKnownTo(session))
     const staying = unknown.sort((a, b) => b.time - a.time).slice(0, MAX_OTHER_KEYS)
 
-    const seen = this.#groups.some(group => group.key === key && group.seen.length > 0) ? [`seen-${key}`] : []
+    const seen = this.#groups.some(group => group.names.has(`seen-${key}`)) ? [`seen-${key}`] : []
     return [...seen, ...others.filter(group => !staying.includes(group)).flatMap(group => [...group.names])]
   }
 
