@@ -39,6 +39,8 @@ await build({
     dir: join(compiled, 'bundle'),
     format: 'esm',
     chunkFileNames: 'shared-[name]-[hash].js',
+    // A single character such as … makes V8 keep the whole file with two bytes per character.
+    charset: 'ascii',
     minifyInternalExports: false,
     // `require('pg')` must stay as it is: by it, an application's bundler finds the driver.
     polyfillRequire: false,
