@@ -1,6 +1,6 @@
 /** A replica answers only with the primary's settings. Each answer is compared with a direct connection's. */
 import pg from 'pg'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
 import { differencesOf, sampleSettings } from '../../../src/engines/postgres/server/settings/settings-sample.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
@@ -113,6 +113,34 @@ test('a reload of one server takes the replica out, and that of the other brings
   expect(await read(db, DAY)).toEqual({ role: 'primary', rows: await directly(DAY) })
   await alterSystem('replica-1', 'datestyle', 'German')
   await servedBy('replica', db, DAY)
+})
+
+test('the polls alone notice a reload', async () => {
+  const { db, lines } = await open()
+  await servedBy('replica', db, DAY)
+  const { query } = pg.Client.prototype
+  const spy = vi.spyOn(pg.Client.prototype, 'query').mockImplementation(function (this: pg.Client, ...args) {
+    return args[0]?.name === 'tidemark_stamp' ? Promise.reject(new Error('no query of its own')) : query.apply(this, args)
+  })
+  onTestFinished(() => spy.mockRestore())
+
+  await alterSystem('primary', 'datestyle', 'German')
+  await untilLogged(db, lines, /datestyle "ISO, MDY", and the primary's "German/)
+})
+
+test('the polls go on if the role loses the right to see reloads', async () => {
+  const { db } = await open()
+  await servedBy('replica', db, PLAIN)
+  await cluster.query('primary', 'REVOKE EXECUTE ON FUNCTION pg_conf_load_time FROM PUBLIC')
+  onTestFinished(() => cluster.query('primary', 'GRANT EXECUTE ON FUNCTION pg_conf_load_time TO PUBLIC'))
+  await cluster.caughtUp()
+
+  // The poll that is refused costs its connection. The next one asks for the stamp separately.
+  const spy = vi.spyOn(pg.Client.prototype, 'query')
+  onTestFinished(() => spy.mockRestore())
+  const separateQueries = () => spy.mock.calls.filter(([input]) => input?.name === 'tidemark_stamp').length
+  await until(() => read(db, PLAIN).then(() => separateQueries() > 4), 'the stamp is asked for separately')
+  await servedBy('replica', db, PLAIN)
 })
 
 test("an extension's setting keeps only the reads that use it on the primary", async () => {

@@ -11,7 +11,7 @@
  * - A read that names a setting runs on the primary while that one differs (`named-settings.ts`).
  *
  * **One sample stands for all connections of a pool**, so a read costs nothing. They are set up alike, and reset after
- * use. Two things change them, and a short query behind the monitor's notices both:
+ * use. Two things change them, and a *stamp* that some of the monitor's polls bring along shows both:
  *
  * - A reload reaches open connections. Then the sample is taken again.
  * - ALTER ROLE … SET and ALTER DATABASE … SET reach only new connections. Then the old ones are replaced, on the primary
@@ -23,8 +23,15 @@ import type { Node } from '../../../../core/node/node.ts'
 import type { ConnectionKind } from '../../../../core/node/node-view.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
 import { byDeadline } from '../../driver/own/dialer.ts'
+import type { InternalQueries, InternalQuery } from '../../server/internal-queries.ts'
 import { ConnectionView } from '../../server/settings/connection-view.ts'
-import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../../server/settings/settings-sample.ts'
+import {
+  queryStamp,
+  type RunRowQuery,
+  type SettingsSample,
+  type StampRow,
+  sampleSettings,
+} from '../../server/settings/settings-sample.ts'
 
 const CHECK_EVERY_MS = 400
 /** A read waits at most this long for a sample. Its own client may hold the pool's last connection. */
@@ -55,6 +62,11 @@ export class SettingsWatch {
   #checkedAt = Number.NEGATIVE_INFINITY
   #isChecking = false
   #user: string | undefined
+  /** The server has refused the last query for the stamp, or got none yet. A poll must not fail for its sake. */
+  #mayRefuseStamp = true
+  /** The poll in flight brings the stamp, if that was due. */
+  #isLeftToPoll = false
+  readonly #stampedPolls = new WeakMap<InternalQueries, InternalQuery>()
   #failedAt = Number.NEGATIVE_INFINITY
   #refreshing: Promise<void> | undefined
 
@@ -69,21 +81,30 @@ export class SettingsWatch {
   /** Call it for each new connection, before its view is noted. Rejects if the connection fails. */
   async connected(kind: ConnectionKind, query: RunRowQuery): Promise<void> {
     if (!this.isOn) return
-    if (kind === 'monitor') await this.#queryStamp(query, true)
+    if (kind === 'monitor') {
+      this.#isLeftToPoll = false
+      await this.#queryStamp(query, true)
+    }
     if (this.#isOutdated(kind)) await this.#sample(kind, query)
   }
 
-  /** Call it after each answer to the monitor. */
+  /** The monitor's next poll. It also asks for the stamp if that is due: pass such a row to {@link stamped}. */
+  nextPoll(queries: InternalQueries): InternalQuery {
+    const pollWithStamp = this.#mayRefuseStamp ? undefined : queries.pollWithStamp
+    this.#isLeftToPoll = pollWithStamp !== undefined
+    if (pollWithStamp === undefined || !this.#isDue()) return queries.poll
+    return this.#stampedPolls.getOrInsertComputed(queries, () => pollWithStamp(this.#userName))
+  }
+
+  stamped(row: StampRow): void {
+    const isReplaced = this.#enterStamp(row, false)
+    this.#check(() => this.#renewSamples(isReplaced))
+  }
+
+  /** Call it after each answer to the monitor. Queries the stamp if the polls could not bring it. */
   polled(): void {
-    const now = this.#context.clock.now()
-    if (!this.isOn || this.#isChecking || now - this.#checkedAt < CHECK_EVERY_MS) return
-    this.#checkedAt = now
-    this.#isChecking = true
-    inBackground(() => this.#check())
-      .catch(() => {})
-      .finally(() => {
-        this.#isChecking = false
-      })
+    if (this.#isLeftToPoll) this.#isLeftToPoll = false
+    else if (this.#isDue()) this.#check(async () => this.#renewSamples(await this.#queryStamp(this.#context.queryMonitor, false)))
   }
 
   /** Has the samples taken again soon. */
@@ -106,9 +127,29 @@ export class SettingsWatch {
     return this.#refreshing
   }
 
-  async #check(): Promise<void> {
+  get #userName(): string {
+    this.#user ??= this.#context.user()
+    return this.#user
+  }
+
+  #isDue(): boolean {
+    return this.isOn && !this.#isChecking && this.#context.clock.now() - this.#checkedAt >= CHECK_EVERY_MS
+  }
+
+  /** Runs `work` in the background, unless an earlier check is still at it. */
+  #check(work: () => Promise<void>): void {
+    if (this.#isChecking) return
+    this.#checkedAt = this.#context.clock.now()
+    this.#isChecking = true
+    inBackground(work)
+      .catch(() => {})
+      .finally(() => {
+        this.#isChecking = false
+      })
+  }
+
+  async #renewSamples(isReplaced: boolean): Promise<void> {
     const { queryMonitor, node } = this.#context
-    const isReplaced = await this.#queryStamp(queryMonitor, false)
     // A pool that the application has not used is not opened for this.
     if (node.views.application !== undefined && this.#isOutdated('application')) void this.refresh()
     if (node.views.reader !== undefined && node.role === 'primary' && this.#isOutdated('reader')) this.#refreshReader()
@@ -129,10 +170,13 @@ export class SettingsWatch {
     return this.#sampledAt[kind] !== this.#changes
   }
 
-  /** Resolves to whether the connections are being replaced. `isNew`: this one may lead to another server than the last. */
   async #queryStamp(query: RunRowQuery, isNew: boolean): Promise<boolean> {
-    this.#user ??= this.#context.user()
-    const row = await queryStamp(query, this.#user)
+    return this.#enterStamp(await queryStamp(query, this.#userName), isNew)
+  }
+
+  /** Returns whether the connections are being replaced. `isNew`: this one may lead to another server than the last. */
+  #enterStamp(row: StampRow | undefined, isNew: boolean): boolean {
+    this.#mayRefuseStamp = row === undefined
     const [before, loadedAt, logins] = [this.#stamp, Number(row?.loaded_at ?? 0), row?.logins ?? null]
     // Behind a pooler each session has its own time, since each process loads the files itself.
     const isReloaded = before !== undefined && (isNew ? loadedAt !== before.loadedAt : loadedAt > before.loadedAt)

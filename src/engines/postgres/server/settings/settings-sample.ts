@@ -99,11 +99,14 @@ export interface StampRow {
   readonly logins: string | null
 }
 
+export const hasStamp = (row: object): row is StampRow => 'loaded_at' in row
+
 /** `user`: the application's. The connection that asks may have another one. Rejects if the connection fails. */
 export const queryStamp = (query: RunRowQuery, user: string): Promise<StampRow | undefined> =>
-  query<StampRow>(stampQuery(user), 'tidemark_stamp').catch(unlessRefused)
+  query<StampRow>(`SELECT ${stampColumns(user)}`, 'tidemark_stamp').catch(unlessRefused)
 
-const stampQuery = (user: string): string => `SELECT extract(epoch FROM pg_catalog.pg_conf_load_time())::text AS loaded_at,
+/** The SQL for the columns of a {@link StampRow}. */
+export const stampColumns = (user: string): string => `extract(epoch FROM pg_catalog.pg_conf_load_time())::text AS loaded_at,
   (SELECT pg_catalog.sum(pg_catalog.hashtext(pg_catalog.concat(setdatabase, setrole, setconfig)))::text
    FROM pg_catalog.pg_db_role_setting
    WHERE setrole OPERATOR(pg_catalog.=) ANY (ARRAY[0, ${roleOf(literal(user))}, ${roleOf('session_user')}])
