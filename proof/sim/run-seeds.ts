@@ -87,10 +87,7 @@ export async function runSeeds(options: RunOptions): Promise<RunReport> {
 /** Watches one thread. Settles when the thread ends. Fails if a seed takes too long. */
 function watch(thread: Worker, playing: () => number, take: (message: WorkerMessage) => void) {
   let last = { seed: Number.NaN, since: process.cpuUsage() }
-  let stuck: (error: Error) => void = () => {}
-  const hung = new Promise<never>((_, reject) => {
-    stuck = reject
-  })
+  const { promise: hung, reject: stuck } = Promise.withResolvers<never>()
   const timer = setInterval(() => {
     const seed = playing()
     if (seed !== last.seed) last = { seed, since: process.cpuUsage() }

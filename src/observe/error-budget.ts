@@ -243,8 +243,7 @@ export class ErrorBudget {
     if (lags.length === 0) for (const state of this.#lagsBetween.values()) state.skip()
 
     for (const lag of lags) {
-      const state = this.#lagsBetween.get(lag.from) ?? new Hysteresis(this.objective.regionLagMs)
-      this.#lagsBetween.set(lag.from, state)
+      const state = this.#lagsBetween.getOrInsertComputed(lag.from, () => new Hysteresis(this.objective.regionLagMs))
       if (state.update(lag.lagMs, now)) this.#report(remoteRegionAlert(this.#db.name, lag, state.raised))
     }
   }

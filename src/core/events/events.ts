@@ -136,11 +136,7 @@ export type RerouteReason =
 const channels = new Map<keyof Events, ReturnType<typeof channel>>()
 
 function channelOf(name: keyof Events): ReturnType<typeof channel> {
-  const known = channels.get(name)
-  if (known !== undefined) return known
-  const created = channel(name)
-  channels.set(name, created)
-  return created
+  return channels.getOrInsertComputed(name, channel)
 }
 
 /** Publishes an event. `message` is called only when somebody has subscribed. */

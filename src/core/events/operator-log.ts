@@ -84,8 +84,7 @@ export class OperatorLog {
 
   /** The subjects that are not due yet. A kind has one period, so they become due in the order in which they were logged. */
   #subjectsOf(kind: string, now: number): Map<string, number> {
-    const subjects = this.#dueAt.get(kind) ?? new Map<string, number>()
-    this.#dueAt.set(kind, subjects)
+    const subjects = this.#dueAt.getOrInsertComputed(kind, () => new Map<string, number>())
 
     for (const [subject, dueAt] of subjects) {
       if (dueAt > now) break

@@ -65,8 +65,7 @@ export class Term {
     for (const uuid of highest.keys()) this.timelineOf(uuid)
     for (const uuid of own) {
       const timeline = this.timelineOf(uuid)
-      if (!this.logs.has(timeline)) this.logs.set(timeline, new PrimaryLog())
-      this.logs.get(timeline)!.record(snapshot.sentAt, numberIn(highest, uuid))
+      this.logs.getOrInsertComputed(timeline, () => new PrimaryLog()).record(snapshot.sentAt, numberIn(highest, uuid))
     }
   }
 

@@ -116,11 +116,10 @@ export class Outages {
 
   /** The problems of one node. A new node that is not usable causes no log line: `addNode` has warned of it. */
   #outagesOf(node: Node): NodeOutages {
-    const known = this.#nodes.get(node)
-    if (known !== undefined) return known
-    const created = { unusable: outage(!node.usable), behind: new Hysteresis(FAR_BEHIND_MS) }
-    this.#nodes.set(node, created)
-    return created
+    return this.#nodes.getOrInsertComputed(node, () => ({
+      unusable: outage(!node.usable),
+      behind: new Hysteresis(FAR_BEHIND_MS),
+    }))
   }
 
   #updateWrites(now: number): void {
@@ -164,8 +163,7 @@ export class Outages {
   /** The line comes at once: when its connections are closed, the server may not be seen again. */
   #updateBalancedServer(node: Node, server: KnownServer, now: number): void {
     const { maxLagMs } = this.#cluster.lagLimits
-    const unfit = this.#unfit.get(server) ?? outage(false)
-    this.#unfit.set(server, unfit)
+    const unfit = this.#unfit.getOrInsertComputed(server, () => outage(false))
     if (!isUnfit(server, maxLagMs)) return void unfit.update(0, now)
     const where = server.role === 'primary' ? 'a primary' : `a server that is more than ${maxLagMs / 1_000} s behind`
     if (!unfit.raised)

@@ -25,8 +25,7 @@ export function storeQuery(
    * a pooler: there the next statement may reach a session that does not know the name.
    */
   const prepared = (text: string, { pooler }: Lease) => {
-    const name = NAMES.get(text) ?? `tidemark_store_${NAMES.size}`
-    NAMES.set(text, name)
+    const name = NAMES.getOrInsertComputed(text, () => `tidemark_store_${NAMES.size}`)
     return pooler === undefined ? { name } : {}
   }
   const queryAs =

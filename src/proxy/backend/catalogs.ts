@@ -93,8 +93,7 @@ export class Catalogs {
   enter(name: string): DatabaseCatalog {
     this.#clients++
     if (name === this.mainName) return this.main
-    const catalog = this.#others.get(name) ?? new DatabaseCatalog(this.#database, this.connections, name)
-    this.#others.set(name, catalog)
+    const catalog = this.#others.getOrInsertComputed(name, () => new DatabaseCatalog(this.#database, this.connections, name))
     catalog.clients++
     return catalog
   }

@@ -61,21 +61,11 @@ export class History {
   }
 
   #key(name: string): KeyVersions {
-    let key = this.keys.get(name)
-    if (key === undefined) {
-      key = new KeyVersions(name)
-      this.keys.set(name, key)
-    }
-    return key
+    return this.keys.getOrInsertComputed(name, () => new KeyVersions(name))
   }
 
   #session(name: string): SessionLog {
-    let session = this.sessions.get(name)
-    if (session === undefined) {
-      session = new SessionLog()
-      this.sessions.set(name, session)
-    }
-    return session
+    return this.sessions.getOrInsertComputed(name, () => new SessionLog())
   }
 
   #addOperation(record: OperationRecord): void {

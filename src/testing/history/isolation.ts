@@ -104,8 +104,8 @@ function firstSeen({ operations }: History): Sights {
   const seenAt = new Map<Session, Map<Version, number>>()
   for (const { acknowledged, fromOwnCache, session, reads } of operations) {
     if (!acknowledged || !fromOwnCache) continue
-    if (!seenAt.has(session)) seenAt.set(session, new Map())
-    for (const version of reads) seenAt.get(session)!.set(version, Number.POSITIVE_INFINITY)
+    const sights = seenAt.getOrInsertComputed(session, () => new Map())
+    for (const version of reads) sights.set(version, Number.POSITIVE_INFINITY)
   }
   if (seenAt.size === 0) return seenAt
 

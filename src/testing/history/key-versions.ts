@@ -26,11 +26,7 @@ export class KeyVersions {
     if (value === null) return this.root
     // A shortcut: most operations name the same version as the one before.
     if (this.#named?.value === value) return this.#named
-    let version = this.#byValue.get(value)
-    if (version === undefined) {
-      version = new Version(this, value)
-      this.#byValue.set(value, version)
-    }
+    const version = this.#byValue.getOrInsertComputed(value, () => new Version(this, value))
     this.#named = version
     return version
   }

@@ -93,12 +93,7 @@ export class SessionLog {
   }
 
   #keyLog(key: Key): KeyLog {
-    let log = this.#keys.get(key)
-    if (log === undefined) {
-      log = new KeyLog()
-      this.#keys.set(key, log)
-    }
-    return log
+    return this.#keys.getOrInsertComputed(key, () => new KeyLog())
   }
 
   /**

@@ -96,5 +96,5 @@ export function queryClassOf(connection: Connection): QueryClass | undefined {
  */
 export function extendedOnce<T>(extend: (Query: QueryClass) => T): (Query: QueryClass) => T {
   const made = new WeakMap<QueryClass, T>()
-  return Query => made.get(Query) ?? made.set(Query, extend(Query)).get(Query)!
+  return Query => made.getOrInsertComputed(Query, extend)
 }

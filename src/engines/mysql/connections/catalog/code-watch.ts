@@ -209,8 +209,7 @@ function viewsIn(objects: readonly Row[]): Map<string, View[]> {
   const views = new Map<string, View[]>()
   for (const { name, kind, db, exact } of objects) {
     if (kind !== 'VIEW') continue
-    if (!views.has(name!)) views.set(name!, [])
-    views.get(name!)!.push({ db: db!, name: exact! })
+    views.getOrInsert(name!, []).push({ db: db!, name: exact! })
   }
   return views
 }

@@ -91,8 +91,6 @@ export class TableFiles {
   }
 
   #scopesOf(family: string): readonly string[] {
-    const scopes = this.#families.get(family) ?? (JSON.parse(family) as string[]).map(name => `table:${name}`)
-    this.#families.set(family, scopes)
-    return scopes
+    return this.#families.getOrInsertComputed(family, () => (JSON.parse(family) as string[]).map(name => `table:${name}`))
   }
 }

@@ -145,9 +145,7 @@ export class Catalog {
 
   /** Analyses SQL from this catalog, such as the query of a view. Remembers the result. */
   analysed(sql: string): Statement {
-    const statement = this.#facts.analysed.get(sql) ?? qualified(analyse(sql))
-    this.#facts.analysed.set(sql, statement)
-    return statement
+    return this.#facts.analysed.getOrInsertComputed(sql, () => qualified(analyse(sql)))
   }
 
   #add(row: CatalogRow): void {
@@ -158,21 +156,17 @@ export class Catalog {
     else if (kind === 'every') {
       if (obstacleOf(row, facts.effects) !== undefined) facts.obstacle ??= `${name} is volatile and makes implicit casts`
     } else if (kind !== 'lock') {
-      const bySchema = valueIn(facts.entries, `${kind} ${name}`, () => new Map())
+      const bySchema = facts.entries.getOrInsertComputed(`${kind} ${name}`, () => new Map())
       merge(
         entryOf(row, facts.effects),
-        valueIn(bySchema, schema, () => []),
+        bySchema.getOrInsertComputed(schema, () => []),
       )
     }
 
-    const ways = valueIn(facts.waysToCode, name, () => new Set())
+    const ways = facts.waysToCode.getOrInsertComputed(name, () => new Set())
     if (body != null && kind !== 'scope-target') ways.add(kind)
     else if (/^(type|scope-(target|action|child))$/.test(kind)) ways.add(`${kind} ${obstacle} ${uses}`)
   }
-}
-
-function valueIn<V>(map: Map<string, V>, key: string, make: () => NoInfer<V>): V {
-  return map.get(key) ?? map.set(key, make()).get(key)!
 }
 
 type NamedKind = Exclude<CatalogRow['kind'], 'path' | 'every' | 'lock' | ScopeKind>

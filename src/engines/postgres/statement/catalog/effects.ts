@@ -69,9 +69,7 @@ export class Effects {
     const way = WAYS[row.kind]
     if (way === undefined) return
     const key = `${way} ${way === 'every' ? EVERY : row.name}`
-    const rows = this.#rows.get(key)
-    if (rows === undefined) this.#rows.set(key, [row])
-    else rows.push(row)
+    this.#rows.getOrInsert(key, []).push(row)
     if (row.uses !== null || row.body != null) this.keysOfCode.add(key)
   }
 
@@ -130,9 +128,7 @@ export class Effects {
   }
 
   #scan(source: string): Code {
-    const code = this.#scanned.get(source) ?? codeOf(source)
-    this.#scanned.set(source, code)
-    return code
+    return this.#scanned.getOrInsertComputed(source, () => codeOf(source))
   }
 }
 
