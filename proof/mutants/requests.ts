@@ -15,8 +15,15 @@ const INNER = rule('an inner request of Fetch has the outer writes, and gives it
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
 const busyPage = (name: string) =>
   ['src/modes/order/request-order.test.ts', `under steady writes, with the first read on the primary, ${name}`] as const
+const tracked = (name: string) =>
+  ['src/modes/order/tracked-read.test.ts', `whether a read without a session gets a tracker: ${name}`] as const
 
 export const REQUEST_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/modes/order/tracked-read.ts', [
+    ['default-read-is-tracked', 'return hasCaller ||', 'return true ||', tracked('the default options')],
+    ['read-pool-is-not-tracked', " || side === 'replica'", '', tracked('the read pool')],
+    ['dry-run-is-not-tracked', 'parts.context.useReplicas === false ?', 'false ?', tracked('replicas off')],
+  ]),
   ...mutantsOf('src/modes/order/request-order.ts', [
     [
       'long-page-stays',
