@@ -2,13 +2,13 @@
 import type { IncomingMessage } from 'node:http'
 import { LostWriteError, type LostWrites, NoPrimaryError } from '../../src/core/execution/errors.ts'
 import type { Guarantee } from '../../src/core/position/guarantee.ts'
-import { COMMITTED } from '../../src/core/routing/write-policy.ts'
 import { ConfigurationError } from '../../src/core/support/errors.ts'
 import { NotServedError } from '../../src/core/walk/not-served-error.ts'
 import type { PresetName } from '../../src/database/presets.ts'
 import { readYourWrites } from '../../src/http/node.ts'
 import type { SessionOptions, Tokens } from '../../src/modes/sessions/session/session.ts'
 import type { TokenStore } from '../../src/modes/sessions/store/token-store.ts'
+import { COMMITTED } from '../../src/modes/strategies/policy-terms.ts'
 import { engineOf } from '../../src/verify/engines/index.ts'
 import {
   promisePool,

@@ -1,5 +1,5 @@
 /** Writes with commit wait, each followed at once by a read of any router, and the rule for what their errors tell of. */
-import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import { COMMITTED } from '../../src/modes/strategies/policy-terms.ts'
 import type { SimulatedDatabase } from '../simulated/simulated-database.ts'
 import { abortAfter, writtenOf } from './actions.ts'
 import { type Facts, mayMiss } from './excuses.ts'

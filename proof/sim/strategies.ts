@@ -3,7 +3,7 @@
 import { fastest } from '../../src/core/routing/fastest.ts'
 import type { Ladder, Rung } from '../../src/core/routing/ladder.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
+import type { WritePolicy } from '../../src/core/seam/write-policy.ts'
 import { quorum } from '../../src/modes/quorum/quorum.ts'
 import { sessionCache } from '../../src/modes/session-cache/session-cache.ts'
 import { appliedOn } from '../../src/modes/strategies/applied-on.ts'

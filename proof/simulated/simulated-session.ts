@@ -3,7 +3,7 @@
 import type { Outcome } from '../../src/core/events/outcome.ts'
 import { scopeIds } from '../../src/core/position/scope-id.ts'
 import type { Ladder } from '../../src/core/routing/ladder.ts'
-import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
+import type { WritePolicy } from '../../src/core/seam/write-policy.ts'
 import { CALLBACK, FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, WRITE_POLICY } from '../../src/core/support/kinds.ts'
 import { checkOptions, type Kinds } from '../../src/core/support/options.ts'
 import type { Executor } from '../../src/database/executor.ts'

@@ -2,7 +2,7 @@
 
 import { scopeIds } from '../../src/core/position/scope-id.ts'
 import type { Ladder } from '../../src/core/routing/ladder.ts'
-import type { WritePolicy } from '../../src/core/routing/write-policy.ts'
+import type { WritePolicy } from '../../src/core/seam/write-policy.ts'
 import { FLAG, LADDER, SCOPE, SIGNAL, WRITE_POLICY } from '../../src/core/support/kinds.ts'
 import { checkOptions, type Kinds } from '../../src/core/support/options.ts'
 import type { Transaction } from '../../src/core/transaction/transaction.ts'

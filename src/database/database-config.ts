@@ -4,7 +4,7 @@ import type { Logger } from '../core/events/operator-log.ts'
 import type { LostWrites } from '../core/execution/errors.ts'
 import type { Guarantee } from '../core/position/guarantee.ts'
 import type { Ladder } from '../core/routing/ladder.ts'
-import type { WritePolicy } from '../core/routing/write-policy.ts'
+import type { WritePolicy } from '../core/seam/write-policy.ts'
 import {
   CLOCK,
   FLAG,

@@ -23,7 +23,7 @@ import { FailoverLosses } from '../core/notices/failover-losses.ts'
 import type { LowOffloadNotice } from '../core/notices/low-offload.ts'
 import { Notices } from '../core/notices/notices.ts'
 import { type Ladder, rulesOf } from '../core/routing/ladder.ts'
-import type { WritePolicy } from '../core/routing/write-policy.ts'
+import type { WritePolicy } from '../core/seam/write-policy.ts'
 import { ConfigurationError } from '../core/support/errors.ts'
 import { type Clock, systemClock } from '../core/time/clock.ts'
 import { Topology } from '../core/topology/topology.ts'
@@ -44,6 +44,7 @@ import type { TokenStore } from '../modes/sessions/store/token-store.ts'
 import { TokenCodec } from '../modes/sessions/token/codec.ts'
 import { secretOf } from '../modes/sessions/token/secret-of.ts'
 import type { Explanation } from '../modes/strategies/explain.ts'
+import { writeQuorumOf } from '../modes/strategies/policy-terms.ts'
 import { type ConnectedStore, connectStore } from './connect-store.ts'
 import { createExecutor } from './create-executor.ts'
 import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.ts'
@@ -117,12 +118,12 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       cluster,
       clock,
       log,
-      writePolicy,
       notices: this.#notices,
       waitingRoom: this.#waitingRoom,
       pollIntervalMs: this.#config.pollIntervalMs ?? DATABASE_DEFAULTS.pollIntervalMs,
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
       idleAfterMs: this.#config.idleAfterMs ?? DATABASE_DEFAULTS.idleAfterMs,
+      writeQuorumOf: nodeCount => writeQuorumOf(writePolicy, nodeCount),
       checkMembers: (members, acknowledged) => checkQuorums(this.#ladder, writePolicy, members, acknowledged),
       isClosed: () => this.#closed !== undefined,
       isBusy: () => this.executor.isBusy,

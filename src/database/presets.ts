@@ -6,7 +6,7 @@
 import { DEFAULT_LADDER, fastest } from '../core/routing/fastest.ts'
 import type { Ladder } from '../core/routing/ladder.ts'
 import { primary } from '../core/routing/primary.ts'
-import type { WritePolicy } from '../core/routing/write-policy.ts'
+import type { WritePolicy } from '../core/seam/write-policy.ts'
 import { quorum } from '../modes/quorum/quorum.ts'
 import { sessionCache } from '../modes/session-cache/session-cache.ts'
 import { appliedOn } from '../modes/strategies/applied-on.ts'

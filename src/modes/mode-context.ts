@@ -4,13 +4,14 @@ import type { Cluster } from '../core/cluster/cluster.ts'
 import type { EngineNode, Lease } from '../core/execution/engine.ts'
 import type { ExecutionContext } from '../core/execution/execution-context.ts'
 import type { Guarantee } from '../core/position/guarantee.ts'
-import { COMMITTED, termsOf, type WritePolicy } from '../core/routing/write-policy.ts'
+import type { WritePolicy } from '../core/seam/write-policy.ts'
 import type { InSync } from './commit-wait/in-sync.ts'
 import type { SampledLag } from './dry-run/replicas-off.ts'
 import type { Regions } from './regions/regions.ts'
 import type { SessionCaches } from './session-cache/session-cache.ts'
 import type { LossReporting } from './sessions/fences/fences.ts'
 import type { PendingShares } from './sessions/fences/pending-shares.ts'
+import { COMMITTED, termsOf } from './strategies/policy-terms.ts'
 
 export interface ModeContext<L extends Lease, N extends EngineNode<L>> extends ExecutionContext<L, N>, LossReporting {
   readonly caches: SessionCaches

@@ -1,7 +1,7 @@
 /** The test users of one path (one way from an application to its data). They write and immediately read back. */
 import { LostWriteError, NoPrimaryError } from '../core/execution/errors.ts'
-import { NotAppliedError } from '../core/routing/write-policy.ts'
 import { SESSION_CACHE } from '../core/walk/outcome-of.ts'
+import { NotAppliedError } from '../modes/strategies/policy-terms.ts'
 import type { KeyValueSql, ToolEngine } from './engines/tool-engine.ts'
 import type { Pace } from './pace.ts'
 import type { Client, Path, Seen } from './path.ts'

@@ -4,7 +4,7 @@ import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import type { ReadOptions, SimulatedSession } from '../../proof/simulated/simulated-session.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { COMMITTED } from '../../src/core/routing/write-policy.ts'
+import { COMMITTED } from '../../src/modes/strategies/policy-terms.ts'
 import { singleReplica } from '../../src/modes/strategies/single-replica.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 

@@ -4,9 +4,9 @@ import { SimulatedCluster } from '../../proof/simulated/cluster.ts'
 import { simulatedDatabase } from '../../proof/simulated/simulated-database.ts'
 import type { Outcome } from '../../src/core/events/outcome.ts'
 import { primary } from '../../src/core/routing/primary.ts'
-import { COMMITTED } from '../../src/core/routing/write-policy.ts'
 import { PRESETS, type PresetName } from '../../src/database/presets.ts'
 import { stale } from '../../src/modes/strategies/degrade.ts'
+import { COMMITTED } from '../../src/modes/strategies/policy-terms.ts'
 import { simulatedWorld } from '../engines/simulated-world.ts'
 
 const CONFIG = { secret: 'a secret for simulated tokens', logger: { warn() {} }, nodes: [{ id: 'a' }, { id: 'b' }, { id: 'c' }] }

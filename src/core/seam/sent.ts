@@ -3,7 +3,7 @@
 import type { Lease } from '../execution/engine.ts'
 import type { OutcomeUnknownError } from '../execution/errors.ts'
 import type { Position } from '../position/position.ts'
-import type { WritePolicy } from '../routing/write-policy.ts'
+import type { WritePolicy } from './write-policy.ts'
 
 /** Tells the engine how to send a statement. */
 export interface WritePlan {

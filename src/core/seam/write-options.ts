@@ -4,9 +4,9 @@ import type { Lease } from '../execution/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { ScopeId } from '../position/scope-id.ts'
-import type { WritePolicy } from '../routing/write-policy.ts'
 import type { Consequences } from './consequences.ts'
 import type { ReadNeeds } from './read-needs.ts'
+import type { WritePolicy } from './write-policy.ts'
 
 export interface PlainWriteOptions<L extends Lease = Lease> {
   /**

@@ -5,13 +5,13 @@ import type { Monitor } from '../cluster/monitor.ts'
 import type { Engine, EngineNode, NodeSpec } from '../execution/engine.ts'
 import type { Node } from '../node/node.ts'
 import { skippedNodeWarning } from '../notices/start-checks.ts'
-import { type WritePolicy, writeQuorumOf } from '../routing/write-policy.ts'
 import { describeValue } from '../support/describe-value.ts'
 import { ConfigurationError } from '../support/errors.ts'
 
 /** What the strategy requires of the set of servers. */
 export interface MemberRules {
-  readonly writePolicy: WritePolicy | undefined
+  /** See {@link Membership.acknowledgedBy}. */
+  writeQuorumOf(nodeCount: number): number
   /**
    * Throws `ConfigurationError` if the strategy cannot work with these nodes. Each earlier write is on at least `acknowledged`
    * of them.
@@ -40,8 +40,8 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
 
   /** The minimum number of servers, including the primary, that have applied a write when it is acknowledged. */
   get acknowledgedBy(): number {
-    const { cluster, writePolicy } = this.#context
-    return writeQuorumOf(writePolicy, cluster.nodes.length)
+    const { cluster, writeQuorumOf } = this.#context
+    return writeQuorumOf(cluster.nodes.length)
   }
 
   /** Finds a node by its name. Throws {@link ConfigurationError} when there is none. */

@@ -6,8 +6,8 @@ import type { Lease } from '../execution/engine.ts'
 import type { TokenlessGuarantee } from '../position/guarantee.ts'
 import type { Position } from '../position/position.ts'
 import type { ScopeId } from '../position/scope-id.ts'
-import type { WritePolicy } from '../routing/write-policy.ts'
 import type { Consequences } from '../seam/consequences.ts'
+import type { WritePolicy } from '../seam/write-policy.ts'
 
 /** What a transaction needs to know of an engine's connections. */
 export interface TransactionLink<L extends Lease, K extends L = L> {

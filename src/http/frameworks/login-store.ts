@@ -5,7 +5,7 @@
  * the old login replaces a change or a logout for good. The request's token is not enough, because another request or an
  * administrator may have made the change. So these reads run on the primary, with any method and guarantee.
  */
-import { COMMITTED } from '../../core/routing/write-policy.ts'
+import { COMMITTED } from '../../modes/strategies/policy-terms.ts'
 import type { HttpDatabase, RequestSession } from '../exchange.ts'
 
 export type Done = (error?: unknown) => void

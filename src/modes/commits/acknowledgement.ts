@@ -8,10 +8,11 @@ import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Monitor } from '../../core/cluster/monitor.ts'
 import { publish } from '../../core/events/events.ts'
 import type { Position } from '../../core/position/position.ts'
-import { NotAppliedError, termsOf, type WritePolicy } from '../../core/routing/write-policy.ts'
+import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import type { Router } from '../../core/walk/router.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'
+import { NotAppliedError, termsOf } from '../strategies/policy-terms.ts'
 
 export interface AcknowledgementContext {
   readonly cluster: Cluster

@@ -1,8 +1,8 @@
 /** Who takes part in the commit of one transaction, and what its answer waits for. */
 
 import type { Position } from '../../core/position/position.ts'
-import type { WritePolicy } from '../../core/routing/write-policy.ts'
 import type { Consequences } from '../../core/seam/consequences.ts'
+import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import { keepWritten } from '../caches/own-values.ts'
 import { waitsWith } from '../commit-wait/commit-wait.ts'
 import { policyOf } from '../mode-context.ts'

@@ -6,7 +6,7 @@ import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../../core/execution/positi
 import type { Node } from '../../core/node/node.ts'
 import { MAX_OFFSET, Position } from '../../core/position/position.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
-import type { WritePolicy } from '../../core/routing/write-policy.ts'
+import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import { settleWithin } from '../../core/time/settle-within.ts'
 import type { ModeContext } from '../mode-context.ts'
 import type { LastWrite } from '../sessions/session/last-write.ts'

@@ -6,9 +6,9 @@ import { Position } from '../../core/position/position.ts'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.ts'
 import { rulesOf, type Situation } from '../../core/routing/ladder.ts'
 import { primary } from '../../core/routing/primary.ts'
-import { COMMITTED, termsOf } from '../../core/routing/write-policy.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import { appliedOn } from '../strategies/applied-on.ts'
+import { COMMITTED, termsOf } from '../strategies/policy-terms.ts'
 import { checkQuorums, type Quorum, quorum } from './quorum.ts'
 
 const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })

@@ -19,6 +19,8 @@
  * an older copy. So the freshest node must satisfy the session's fence as well. If it does not, the next rung
  * is tried.
  *
+ * **With `remoteApply`,** Tidemark still counts for itself, because the server may count standbys that are not in the list of nodes.
+ *
  * **While the primary is down**, the replicas alone form the quorum (`quorum-position.ts`). It then also serves an uncertain
  * session, whose fence would be the primary's position. That user sees every write that a quorum has acknowledged. The outcome
  * still says `eventual`, because read-your-writes also covers a write that skipped the policy, outlasted its timeout or is in
@@ -31,19 +33,19 @@ import { hasPosition } from '../../core/cluster/target.ts'
 import type { Node } from '../../core/node/node.ts'
 import { type Fence, NO_FENCE, splitPosition } from '../../core/routing/fence.ts'
 import type { Ladder, Rung, RungRules, Step } from '../../core/routing/ladder.ts'
+import type { WritePolicy } from '../../core/seam/write-policy.ts'
+import { describeValue } from '../../core/support/describe-value.ts'
+import { ConfigurationError } from '../../core/support/errors.ts'
+import { FLAG } from '../../core/support/kinds.ts'
+import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.ts'
 import {
   ACKNOWLEDGE_DEFAULTS,
   ACKNOWLEDGE_OPTIONS,
   type AcknowledgeOptions,
   type PolicyTerms,
   termsOf,
-  type WritePolicy,
   writeQuorumOf,
-} from '../../core/routing/write-policy.ts'
-import { describeValue } from '../../core/support/describe-value.ts'
-import { ConfigurationError } from '../../core/support/errors.ts'
-import { FLAG } from '../../core/support/kinds.ts'
-import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.ts'
+} from '../strategies/policy-terms.ts'
 import { whyNoQuorum } from './gather.ts'
 import { QuorumStep } from './quorum-step.ts'
 

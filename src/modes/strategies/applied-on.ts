@@ -1,16 +1,11 @@
 /** The write policy `appliedOn()`: a write is acknowledged once the named servers have applied it. */
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import { ANY_REPLICA, hasPosition, type Target } from '../../core/cluster/target.ts'
-import {
-  ACKNOWLEDGE_DEFAULTS,
-  ACKNOWLEDGE_OPTIONS,
-  type AcknowledgeOptions,
-  definePolicy,
-  type WritePolicy,
-} from '../../core/routing/write-policy.ts'
+import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import { describeValue } from '../../core/support/describe-value.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import { checkOptions, withDefaults } from '../../core/support/options.ts'
+import { ACKNOWLEDGE_DEFAULTS, ACKNOWLEDGE_OPTIONS, type AcknowledgeOptions, definePolicy } from './policy-terms.ts'
 
 /**
  * Acknowledges a write once other servers have applied it.

@@ -4,10 +4,10 @@
  * A row keeps all numbers that were ever written under its key. So a missing write stays visible, and the next write cannot hide it.
  */
 
-import { NotAppliedError } from '../../../src/core/routing/write-policy.ts'
 import { rerouteReasonOf } from '../../../src/engines/postgres/driver/driver-errors.ts'
 import { NoPrimaryError, type PostgresSession, type Tidemark } from '../../../src/engines/postgres/index.ts'
 import { NotServedError } from '../../../src/index.ts'
+import { NotAppliedError } from '../../../src/modes/strategies/policy-terms.ts'
 import type { Tally } from './tally.ts'
 
 export const SCHEMA = 'CREATE TABLE written (key text PRIMARY KEY, ns int[] NOT NULL)'

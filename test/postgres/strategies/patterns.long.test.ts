@@ -4,12 +4,12 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { primary } from '../../../src/core/routing/primary.ts'
-import { COMMITTED, NotAppliedError } from '../../../src/core/routing/write-policy.ts'
 import { systemClock } from '../../../src/core/time/clock.ts'
 import { SESSION_CACHE } from '../../../src/core/walk/outcome-of.ts'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
 import { sessionCache } from '../../../src/modes/session-cache/session-cache.ts'
 import { appliedOn } from '../../../src/modes/strategies/applied-on.ts'
+import { COMMITTED, NotAppliedError } from '../../../src/modes/strategies/policy-terms.ts'
 import { replica } from '../../../src/modes/strategies/replica.ts'
 import { sticky } from '../../../src/modes/strategies/sticky.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'

@@ -1,9 +1,9 @@
 /** Quorums on real clusters: Tidemark's own, and those that drive PostgreSQL's (`remoteApply`). */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { primary } from '../../../src/core/routing/primary.ts'
-import { COMMITTED, NotAppliedError } from '../../../src/core/routing/write-policy.ts'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
 import { quorum } from '../../../src/modes/quorum/quorum.ts'
+import { COMMITTED, NotAppliedError } from '../../../src/modes/strategies/policy-terms.ts'
 import { replica } from '../../../src/modes/strategies/replica.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openWaiting, until } from '../../support/database.ts'

@@ -1,9 +1,9 @@
 /** Sends the statements of a checked-out client on the connection that it keeps. */
 
 import type pg from 'pg'
-import { usesRemoteApply } from '../../../core/routing/write-policy.ts'
 import type { Transaction } from '../../../core/transaction/transaction.ts'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.ts'
+import { usesRemoteApply } from '../../../modes/strategies/policy-terms.ts'
 import { separatePoolOf } from '../../sql/connections/separate-pools.ts'
 import {
   type ClientStatement,

@@ -7,8 +7,9 @@
  */
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
 import type { Outcome } from '../../../core/events/outcome.ts'
-import { COMMITTED, type WritePolicy } from '../../../core/routing/write-policy.ts'
+import type { WritePolicy } from '../../../core/seam/write-policy.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
+import { COMMITTED } from '../../../modes/strategies/policy-terms.ts'
 import type { SqlStatement } from '../statement/classified.ts'
 import type { OptionsCall } from './options-call.ts'
 import type { StatementOptions } from './query-options.ts'

@@ -1,8 +1,8 @@
 /** Runs the functions of one database's `withOptions()`, and finds the call that a statement belongs to. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { COMMITTED } from '../../../core/routing/write-policy.ts'
 import type { Executor } from '../../../database/executor.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
+import { COMMITTED } from '../../../modes/strategies/policy-terms.ts'
 import { OptionsCall } from './options-call.ts'
 import type { Defaults, RoutingOptions } from './routing-options.ts'
 

@@ -2,7 +2,7 @@
 import type { LoggedStatement } from '../../../core/events/statement-log.ts'
 import type { Share } from '../../../core/fairness/pool-shares.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
-import type { WritePolicy } from '../../../core/routing/write-policy.ts'
+import type { WritePolicy } from '../../../core/seam/write-policy.ts'
 import type { Bookmark } from '../../../modes/bookmarks/bookmark.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
 

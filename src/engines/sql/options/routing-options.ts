@@ -1,8 +1,9 @@
 /** The options of `db.withOptions()`, and which of them are safe for work that outlives its function. */
 import type { Ladder } from '../../../core/routing/ladder.ts'
-import { COMMITTED, type WritePolicy, writeQuorumOf } from '../../../core/routing/write-policy.ts'
+import type { WritePolicy } from '../../../core/seam/write-policy.ts'
 import { LADDER, oneOf, SCOPE, WRITE_POLICY } from '../../../core/support/kinds.ts'
 import type { Kinds } from '../../../core/support/options.ts'
+import { COMMITTED, writeQuorumOf } from '../../../modes/strategies/policy-terms.ts'
 import type { QueryOptions } from './query-options.ts'
 
 /** The options of `db.withOptions()`. An option that is `undefined` keeps the value of an enclosing call, or the session's. */

@@ -28,10 +28,10 @@
  * A client that has only left state passes its connection to its caller's next client (`left-state.ts`).
  */
 
-import { COMMITTED } from '../../../core/routing/write-policy.ts'
 import type { Scope } from '../../../modes/scope.ts'
 import type { KeptValue } from '../../../modes/session-cache/session-cache.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
+import { COMMITTED } from '../../../modes/strategies/policy-terms.ts'
 import { asPoolWork, isListener } from '../connections/repeated-set-up.ts'
 import { needsEntry, withEntry } from '../options/logged-options.ts'
 import { NO_OPTIONS, type StatementOptions } from '../options/query-options.ts'

@@ -2,7 +2,7 @@
 
 import type { Guarantee } from '../../../core/position/guarantee.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
-import type { WritePolicy } from '../../../core/routing/write-policy.ts'
+import type { WritePolicy } from '../../../core/seam/write-policy.ts'
 import { ANYTHING, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../../../core/support/kinds.ts'
 import type { Kinds } from '../../../core/support/options.ts'
 import type { RequestFacts } from './request-needs.ts'

@@ -5,25 +5,14 @@
  * back until other nodes have applied the write, too. In either case the session's token carries the position
  * of the write.
  */
-import type { Cluster } from '../cluster/cluster.ts'
-import type { Target } from '../cluster/target.ts'
-import { readablePosition } from '../position/readable-position.ts'
-import { ConfigurationError, TidemarkError } from '../support/errors.ts'
-import { MAX_TIMER_MS, number, oneOf } from '../support/kinds.ts'
-import type { Kinds } from '../support/options.ts'
 
-declare const IS_WRITE_POLICY: unique symbol
-
-/** When to acknowledge a write: `COMMITTED`, or the result of `appliedOn()` or `quorum()`. */
-export interface WritePolicy {
-  /** The name in events and errors. */
-  readonly name: string
-  /** The longest that the acknowledgement is delayed, in milliseconds. */
-  readonly timeoutMs: number
-  /** What happens on timeout: see {@link AcknowledgeOptions}. */
-  readonly onTimeout: 'error' | 'return'
-  readonly [IS_WRITE_POLICY]: true
-}
+import type { Cluster } from '../../core/cluster/cluster.ts'
+import type { Target } from '../../core/cluster/target.ts'
+import { readablePosition } from '../../core/position/readable-position.ts'
+import type { WritePolicy } from '../../core/seam/write-policy.ts'
+import { ConfigurationError, TidemarkError } from '../../core/support/errors.ts'
+import { MAX_TIMER_MS, number, oneOf } from '../../core/support/kinds.ts'
+import type { Kinds } from '../../core/support/options.ts'
 
 /** The inside of a {@link WritePolicy}. Both types describe one object, and only `WritePolicy` is published. */
 export interface PolicyTerms extends Pick<WritePolicy, 'name' | 'timeoutMs' | 'onTimeout'> {
