@@ -7,10 +7,11 @@ import { isReadPool, READ_POOL } from '../fairness/pool-shares.ts'
 import { ReadBacklog } from '../fairness/read-backlog.ts'
 import type { Node } from '../node/node.ts'
 import type { Fence } from '../routing/fence.ts'
+import type { Cached } from '../routing/ladder.ts'
 import type { Run } from '../routing/read-cost.ts'
 import type { CachedResult } from '../seam/cached-result.ts'
 import type { ReadAnswer, ReadForm } from '../seam/read-form.ts'
-import { Reading, type ReadingParts, type WantedRead } from './reading.ts'
+import { type Pass, Reading, type ReadingParts, type WantedRead } from './reading.ts'
 
 /** Runs several reads on one connection, and releases it. Throws a `Reroute` when another node should serve them. */
 export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fence) => Promise<R>
@@ -47,14 +48,29 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
    * promises.
    */
   read<R>(read: Read<L, R>, cached?: CachedResult<R>, reading = new Reading(this.#parts, read, cached)): Promise<R> {
+    let to: ReturnType<typeof reading.choose>
+    try {
+      to = reading.choose()
+    } catch (error) {
+      return this.#retry(read, reading, error)
+    }
+
+    if (!(to instanceof Promise)) return this.#send(read, cached, reading, to)
+    return to.then(
+      () => this.read(read, cached, reading),
+      error => this.#retry(read, reading, error),
+    )
+  }
+
+  /** The read has a destination. Sends it there, and runs the second half. */
+  #send<R>(read: Read<L, R>, cached: CachedResult<R> | undefined, reading: Reading<L, N>, to: Pass<L> | Cached): Promise<R> {
     const { options, send, attempt } = read
-    const chooseAgain = () => this.read(read, cached, reading)
     let run: Run | undefined
     const accept = (answer: ReadAnswer<R>): R | Promise<R> => {
       run?.end(true)
       const verdict = reading.untilVerdict(answer)
       if (verdict !== undefined) return verdict.then(() => accept(answer))
-      return reading.accept(answer) === undefined ? chooseAgain() : answer.result
+      return reading.accept(answer) === undefined ? this.read(read, cached, reading) : answer.result
     }
     const fail = (error: unknown) => {
       run?.end(false)
@@ -63,13 +79,10 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
       } catch (final) {
         return this.#retry(read, reading, final)
       }
-      return chooseAgain()
+      return this.read(read, cached, reading)
     }
 
-    let to: ReturnType<typeof reading.choose>
     try {
-      to = reading.choose()
-      if (to instanceof Promise) return to.then(chooseAgain, error => this.#retry(read, reading, error))
       if (to.kind === 'cached') return Promise.resolve(accept({ result: cached!.result() }))
     } catch (error) {
       return this.#retry(read, reading, error)
