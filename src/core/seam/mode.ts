@@ -2,8 +2,8 @@
  * The seam between the core and the optional modes.
  *
  * Each statement has one mode, which is resolved where the statement enters. The core calls it at fixed places, so the order
- * that makes reads and writes safe is the same for all modes. The default (`latest/default-mode.ts`) has only the required
- * members.
+ * that makes reads and writes safe is the same for all modes. The default (`latest/default-mode.ts`) needs only the required
+ * members. `modes/modes.ts` adds the two `track` hooks to it, which return nothing unless an option calls for a tracker.
  *
  * A mode holds no decision: a session's guarantee and the option `useReplicas` may change between two calls.
  */
@@ -60,7 +60,7 @@ export interface Mode extends PrimaryUser {
   readonly isPrimaryOnly?: boolean
   /** Whether each read must find out how new its rows are. Default false. */
   readonly boundsEveryRead?: boolean
-  /** See `ReadTracker.dropsFloorOnSilence`. Default false. */
+  /** Whether a read that needs the primary only for a `Fence.floor` stops waiting for a silent one. Default false. */
   readonly dropsFloorOnSilence?: boolean
 }
 

@@ -14,9 +14,6 @@ import type { ReadAnswer, ReadForm } from './read-form.ts'
 
 /** Follows one read. After a failure or a restart, the hooks from {@link beforeConnect} on are called again. */
 export interface ReadTracker {
-  /** Whether a read that needs the primary only for a floor (`Fence.floor`) stops waiting for it once it is silent. */
-  readonly dropsFloorOnSilence: boolean
-
   /** The read has its fence, and no rung has seen it yet. */
   begin(walk: Walk): void
   /** A rung has chosen a destination. Returns a restart if the read needs a higher fence to go there. */

@@ -59,10 +59,6 @@ class TrackedRead implements ReadTracker {
     this.#ofCaller = bookmark && new CallerRead(parts.context, parts.callers, bookmark, read)
   }
 
-  get dropsFloorOnSilence(): boolean {
-    return this.#session?.causal.floors.leavesSilentPrimary === true
-  }
-
   /** Makes the router prefer the servers that keep the order. */
   begin(walk: Walk): void {
     if (this.#session !== undefined) walk.request = sessionRequest(walk.request, this.#session, this.#read, this.#parts.context)
