@@ -32,7 +32,7 @@ const STACK_DEPTH = 40
 /** The first words of a statement, which name its table. What follows may be somebody's data. */
 const BEGINNING = /^\s*(?:(?:insert|replace|delete|merge)\s+\w+\s+[\w."`]+|update\s+[\w."`]+|\w*)/i
 /** Finds the folder of Tidemark's code in the path of this file, as a module or in the package's bundle. */
-const OWN_FOLDER = /^(.*[\\/])(?:engines.sql.writes-without-session|bundle.(?:shared-[\w-]+|postgres|mysql))\.[jt]s:/
+const OWN_FOLDER = /^(.*[\\/])(?:engines.sql.sessions.writes-without-session|bundle.(?:shared-[\w-]+|postgres|mysql))\.[jt]s:/
 
 export class WriteGuard {
   /** Whether the application has opened a session. */
