@@ -41,7 +41,7 @@ export const ADVICE: Readonly<Partial<Record<PrimaryReason, Advice>>> = Object.f
   'may-write': {
     finding: 'ran in requests that may write, such as POSTs',
     remedy:
-      "Run code that only reads, such as a GraphQL query, in db.withOptions({ guarantee: 'read-your-writes' }): see docs/production.md#do-you-use-graphql-or-read-by-post. Clients without a token can then miss their writes if they are anonymous or send their login in the body, so use commit wait for those.",
+      "Run code that only reads, such as a GraphQL query, in db.withOptions({ guarantee: 'read-your-writes' }): see docs/recipes/graphql.md. Clients without a token can then miss their writes if they are anonymous or send their login in the body, so use commit wait for those.",
     proxyRemedy: 'If every client returns its token, exempt the routes that only read: see docs/proxy.md#choose-for-one-route.',
   },
   'no-token': {

@@ -3,7 +3,7 @@ import type { Remedies } from '../../../core/notices/advice.ts'
 
 const WITH_DEFERRAL: Remedies = {
   transaction:
-    'Declare those that only read as read-only. Any other stays on the primary once its request, its isolation level or one of its statements needs that. For reads in a POST, see docs/production.md#do-you-use-graphql-or-read-by-post.',
+    'Declare those that only read as read-only. Any other stays on the primary once its request, its isolation level or one of its statements needs that. For reads in a POST, see docs/recipes/graphql.md.',
 }
 
 const NAME_THE_USER = "The token store helps only if the middleware's `user` returns an id for these requests."
