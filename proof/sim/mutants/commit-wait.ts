@@ -4,7 +4,7 @@ import type { Edit, Mutant } from './mutant.ts'
 const WRITER = 'src/modes/commit-wait/commit-wait.ts'
 const READER = 'src/modes/commit-wait/recent-fences.ts'
 const TRANSACTION = 'src/modes/commits/tracked-step.ts'
-const WAITS = 'transaction.onPrimary && commit.mustWait'
+const WAITS = 'const stored = commit.end('
 
 function mutant(name: string, breaks: string, ...edits: Edit[]): Mutant {
   return { name: `commit-wait-${name}`, breaks, edits, focus: { commitWait: true } }
@@ -38,16 +38,16 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
   mutant('skips-commits-of-transactions', 'only single writes are held, and no COMMIT', {
     file: TRANSACTION,
     find: WAITS,
-    replace: `${WAITS} && effect.isUndone`,
+    replace: `commit.mustWait &&= isUndone; ${WAITS}`,
   }),
   mutant('skips-rollbacks', 'a ROLLBACK is not held, although the transaction has met the rows of others', {
     file: TRANSACTION,
     find: WAITS,
-    replace: `${WAITS} && !effect.isUndone`,
+    replace: `commit.mustWait &&= !isUndone; ${WAITS}`,
   }),
   mutant('skips-errors', 'the error of a single write is not held, although the write may be committed', {
     file: 'src/modes/commits/tracked-write.ts',
-    find: 'if (hasFailed) return this.#held',
+    find: 'if (hasFailed) return this.#commit.held',
     replace: 'if (hasFailed) return undefined',
   }),
   mutant('skips-unreachable-replicas', 'a writer does not wait for a replica that it cannot reach', {

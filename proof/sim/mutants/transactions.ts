@@ -8,7 +8,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'commit-not-entered',
     breaks: 'the sessions of a transaction do not get the position of its commit',
-    edits: [{ file: TRANSACTION, find: 'await this.#enter(position, !isUndone)', replace: ';' }],
+    edits: [{ file: TRANSACTION, find: 'record.scopes, isCaptured,', replace: 'record.scopes, isCaptured: false,' }],
   },
   {
     name: 'commit-not-held-back',
@@ -16,8 +16,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: TRANSACTION,
-        find: 'acknowledged(writers, position, commit.policy, signal,',
-        replace: 'acknowledged(writers, position, undefined, signal,',
+        find: 'commit.acknowledge(position, getsPolicy, signal)',
+        replace: 'commit.acknowledge(position, false, signal)',
       },
     ],
     focus: { world: { quorums: true } },

@@ -39,7 +39,7 @@
  * **Outside this folder,** under `src`:
  *
  * - `commit-wait/commit-wait-parts.ts` connects commit wait to an engine.
- * - `modes/commits/tracked-write.ts` and `modes/commits/tracked-step.ts` begin the holds.
+ * - `modes/commits/commit.ts` begins the holds, and `modes/commits/tracked-step.ts` those inside an open transaction.
  * - `core/latest/latest-fences.ts` gives a read its fence. `modes/bookmarks/bookmark.ts` records what a caller has seen.
  * - `modes/caches/fenced-cache.ts` needs the primary's present position, because writes do not wait for caches.
  * - `engines/postgres` and `engines/mysql` publish the entries: `server/entries.ts`, `connections/entry-board.ts`.

@@ -38,8 +38,10 @@ export class KeptConnection {
   }
 
   noteHeld(held: Promise<unknown> | undefined): void {
+    if (held === undefined) return
+
     this.held = held
-    void held?.then(() => {
+    void held.then(() => {
       if (this.held === held) this.held = undefined
     })
   }

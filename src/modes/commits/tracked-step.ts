@@ -1,5 +1,6 @@
 /**
- * Follows one statement on a kept connection for sessions, commit wait or a write policy.
+ * Follows one statement on a kept connection for sessions, commit wait or a write policy. `commit.ts` has the steps of the
+ * commit. This file decides which statement takes them, and what the sessions learn while the transaction is open.
  *
  * **The problem.** A transaction's writes have no position until it commits, and its statements may belong to several sessions.
  *
@@ -8,19 +9,17 @@
  *
  * 1. Before a statement, its session joins the transaction. On the primary, the session's tokens say from now on that
  *    a write may be in flight.
- * 2. If no transaction is open after the answer, the position is taken on the same connection.
- * 3. Every session that took part gets the position. Without one, as after a lost answer, they all become uncertain.
- * 4. The caller waits for commit wait and for the write policy. After a success, it may release the connection first.
- *    Commit wait also holds a ROLLBACK after writes, and an error outside a transaction: they may reveal other users' rows.
+ * 2. If no transaction is open after the answer, the position is taken on the same connection, and the `Commit` ends.
+ * 3. Otherwise there is no position to take, even if the statement has committed, as COMMIT AND CHAIN does.
  */
 
 import type { Outcome } from '../../core/events/outcome.ts'
 import type { Position } from '../../core/position/position.ts'
+import { OF_READ, OF_WRITE } from '../../core/seam/consequences.ts'
 import type { StatementFacts, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.ts'
 import type { SentStep, StepEffect, StepTracker } from '../../core/transaction/transaction-tracker.ts'
 import type { Bookmark, Seen } from '../bookmarks/bookmark.ts'
 import { orderBookmarkOf, requestSourceOf } from '../order/request-order.ts'
-import type { LastWrite } from '../sessions/session/last-write.ts'
 import { noteLackingRead } from '../sessions/session-read-on-primary.ts'
 import { countSessionRead } from './count-session-read.ts'
 import type { KeptConnection } from './kept-connection.ts'
@@ -66,43 +65,30 @@ export class TrackedStep implements StepTracker {
   }
 
   async afterAnswer(answer: StepAnswer<unknown>, effect: StepEffect): Promise<Acknowledge> {
-    const connection = this.#connection
-    const { transaction, commit, open, parts } = connection
+    const { transaction, commit, open } = this.#connection
     const { statement, session } = this.#step
     const { isOpen, isUndone, hasRows } = effect
     this.#stageRows(answer)
 
-    // 2. Take the position, also after a ROLLBACK.
     const isLostRollback = answer.isLost && statement.kind === 'end' && !statement.commits
-    const recordsEnd = !isOpen && !isLostRollback && this.#needsEndPosition
+    const isCaptured = !isOpen && !isLostRollback && this.#needsEndPosition
     const boundsRead = answer.error === undefined && needsBound(this.#step, hasRows)
-    const need = boundsRead || isUndone ? 'shown' : 'commit'
-    const position = recordsEnd || boundsRead ? await answer.position(need) : undefined
-    const endPosition = recordsEnd ? position : undefined
+    const position = isCaptured || boundsRead ? await answer.position(boundsRead || isUndone ? 'shown' : 'commit') : undefined
+    const endPosition = isCaptured ? position : undefined
 
-    // Commit wait starts now, so that it runs while the token store writes.
-    if (recordsEnd || showsData(statement) || hasRows) this.#noteSeen(endPosition)
-    const held = this.#startCommitWait(effect, recordsEnd, endPosition)
-
-    // 3. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
+    if (isCaptured || showsData(statement) || hasRows) this.#noteSeen(endPosition)
     open.noteAnswer(this.#sent, session, effect)
-    const putStaged = isUndone || !isOpen ? commit.takeStaged() : undefined
-    const isCommitted = !isUndone && !isOpen
-    const writers = transaction.record.getsPolicy ? commit.sessions : []
     const sharing = open.share(isOpen, mayHavePublished(statement, effect, answer))
-    if (recordsEnd) await this.#enter(position, !isUndone)
-    else if (isCommitted && transaction.record.mayHaveWritten) transaction.node.load.noteCommit(parts.context.clock.now())
-    putStaged?.(isUndone ? undefined : endPosition)
-    if (!isOpen) open.puts?.close(endPosition)
 
-    if (isOpen) this.#noteUnknownPositions(answer, isUndone)
+    const { getsPolicy } = transaction.record
+    if (!isOpen) await this.#end(isCaptured, endPosition, isUndone)
+    const held = isOpen ? this.#stayOpen(answer, isUndone) : commit.held
     if (boundsRead) this.#boundRead(position)
-    if (!isOpen) connection.noteEnd()
 
-    // 4. An error is held here. After a success the caller waits, and can release the connection first.
+    // An error is held here. After a success the caller waits, and can release the connection first.
     if (sharing !== undefined && !answer.isLost) await sharing
     if (held !== undefined && answer.error !== undefined) await held
-    if (recordsEnd && isCommitted) return signal => parts.commits.acknowledged(writers, position, commit.policy, signal, held)
+    if (isCaptured && !isUndone) return signal => commit.acknowledge(position, getsPolicy, signal)
     return held && (async () => void (await held))
   }
 
@@ -117,7 +103,10 @@ export class TrackedStep implements StepTracker {
     const { transaction, commit, open, parts } = this.#connection
     const { statement, session, writePolicy } = this.#step
     const { isOpen, onPrimary, node } = transaction
-    commit.add(session, this.#sent.consequences, writePolicy)
+    const wantsCommitWait = commit.add(session, this.#sent.consequences, writePolicy)
+    if (wantsCommitWait) parts.context.onUnheldWrite?.()
+    // A setting or a savepoint counts as a write even on a replica, where nothing commits.
+    commit.mustWait &&= onPrimary
 
     const isOpenOnPrimary = onPrimary && (isOpen || statement.transactionAfter === 'open')
     // A plain transaction on a replica may move, and then commit a token that was taken here.
@@ -137,7 +126,7 @@ export class TrackedStep implements StepTracker {
    */
   get #needsEndPosition(): boolean {
     const { transaction, commit } = this.#connection
-    const isWanted = commit.sessions.length > 0 || commit.policy !== undefined || commit.mustWait
+    const isWanted = commit.sessions.length > 0 || commit.waitsForReplicas
     return transaction.onPrimary && transaction.record.mayHaveWritten && isWanted
   }
 
@@ -148,29 +137,35 @@ export class TrackedStep implements StepTracker {
     if (isCached && error === undefined) this.#connection.putWhenCommitted(session, cache, rows && { rows })
   }
 
-  /** Returns a promise if commit wait holds the statement's answer. */
-  #startCommitWait(effect: StepEffect, recordsEnd: boolean, position: Position | undefined): Promise<LastWrite> | undefined {
-    const { transaction, commit, parts } = this.#connection
-    const mustWait = transaction.onPrimary && commit.mustWait
-    if (!mustWait) return undefined
+  /** Step 2. */
+  async #end(isCaptured: boolean, position: Position | undefined, isUndone: boolean): Promise<void> {
+    const connection = this.#connection
+    const { transaction, commit, open } = connection
+    const { node, lease, record } = transaction
+    const { sentAt } = this.#sent
+    const consequences = record.mayHaveWritten ? OF_WRITE : OF_READ
+
+    const stored = commit.end({ node, lease, sentAt, consequences, scopes: record.scopes, isCaptured, position, isUndone })
+    connection.noteHeld(commit.held)
+    await stored
+
+    open.puts?.close(position)
+    connection.noteEnd()
+  }
+
+  /** Step 3. Returns a promise if commit wait holds the statement's answer. */
+  #stayOpen(answer: StepAnswer<unknown>, isUndone: boolean): Promise<unknown> | undefined {
+    const { commit, parts } = this.#connection
 
     // An open transaction has locks. So commit wait holds a statement there only if it may have committed.
     const mayCommit = this.#step.mayCommit ?? mayHaveCommitted(this.#step.statement, false)
-    if (effect.isOpen && !mayCommit) return undefined
-
-    const held = parts.commitWait?.hold(position, recordsEnd ? commit.sessions : [])
+    const held = commit.mustWait && mayCommit ? parts.commitWait?.hold() : undefined
     this.#connection.noteHeld(held)
-    return held
-  }
 
-  /** Gives the position of the commit to every session that took part in the transaction. */
-  #enter(position: Position | undefined, acknowledged: boolean): Promise<unknown> | undefined {
-    const { transaction, commit, parts } = this.#connection
-    const { sessions } = commit
-    const { scopes } = transaction.record
-    const sent = { node: transaction.node, sentAt: this.#sent.sentAt, timeline: transaction.lease.writes, acknowledged }
-    if (sessions.length <= 1) return parts.commits.entered(sessions[0], position, scopes, sent)
-    return Promise.all(sessions.map(session => parts.commits.entered(session, position, scopes, sent)))
+    // A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
+    if (isUndone) commit.dropStaged()
+    this.#noteUnknownPositions(answer, isUndone)
+    return held
   }
 
   /** Records what a statement has committed or revealed although a transaction is still open, so that no position is known. */

@@ -1,16 +1,9 @@
 /**
- * Follows a single statement on the primary for a session, commit wait or a write policy.
+ * Follows a single statement on the primary for a session, commit wait or a write policy. `commit.ts` has the steps of its commit.
+ * This file adds what only a single statement has: it may be a read with a fence, and it may start over.
  *
- * 1. The engine *captures* the position after the commit, on the same connection. Writes share no position query, which would
- *    need another round trip. Nothing is captured unless a session or a wait needs the position.
- * 2. The session gets the position. Without a position the session becomes uncertain: Tidemark never guesses.
- * 3. After the connection's release, the caller waits for the token store, for commit wait and for the write policy.
- *
- * **Example.** Ann's UPDATE commits, and the position query answers LSN 500. Her next read needs a server at 500. If the
- * connection breaks before the answer, the commit is in doubt. Her next read then needs the primary's position.
- *
- * **Known limit.** A COMMIT may still run when its connection breaks. It can become visible after the read that settles the
- * session. The user's other devices do not learn of that in-doubt commit.
+ * Nothing is captured unless a session or a wait needs the position. Writes share no position query, which would need another
+ * round trip.
  */
 
 import { NoPrimaryError } from '../../core/execution/errors.ts'
@@ -24,21 +17,17 @@ import type { Consequences } from '../../core/seam/consequences.ts'
 import type { Mode } from '../../core/seam/mode.ts'
 import type { ReadNeeds } from '../../core/seam/read-needs.ts'
 import type { Sent, WritePlan } from '../../core/seam/sent.ts'
-import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'
 import { primaryReasonFor } from '../../core/walk/outcome-of.ts'
 import { refuseRead } from '../../core/write/refuse-read.ts'
 import type { Bookmark, Seen } from '../bookmarks/bookmark.ts'
-import { keepWritten } from '../caches/own-values.ts'
-import { waitsWith } from '../commit-wait/commit-wait.ts'
-import { policyOf } from '../mode-context.ts'
 import type { WriteOptions } from '../options.ts'
 import { orderBookmarkOf } from '../order/request-order.ts'
 import type { KeptWrite } from '../session-cache/session-cache.ts'
-import type { LastWrite } from '../sessions/session/last-write.ts'
 import type { Session } from '../sessions/session/session.ts'
 import { needsPosition, noteSessionRead } from '../sessions/session-read-on-primary.ts'
 import { COMMITTED } from '../strategies/policy-terms.ts'
+import { Commit } from './commit.ts'
 import { type CommitParts, holdsEveryCommit } from './commit-parts.ts'
 
 /** `Mode.trackCommit` for the modes without a session. An option of the statement or of the database may call for a tracker. */
@@ -63,10 +52,9 @@ export class TrackedWrite<R> implements CommitTracker<R> {
   readonly #bookmark: Bookmark | undefined
   /** Set only for a read. */
   readonly #needs: ReadNeeds | undefined
-  readonly #policy: WritePolicy | undefined
+  readonly #commit: Commit
   /** Whether commit wait holds this statement, provided that the database has commit wait. */
   readonly #wantsCommitWait: boolean
-  #held: Promise<LastWrite> | undefined
 
   /** A read's fence, with the primary's timeline and the end of its WAL when the fence was computed. */
   #fence: Fence = NO_FENCE
@@ -87,9 +75,8 @@ export class TrackedWrite<R> implements CommitTracker<R> {
     this.#bookmark = options.bookmark ?? session?.bookmark
     this.#needs = read && (read.needs ?? mode.needs({ guarantee: read.guarantee }))
 
-    const ownPolicy = consequences.isHeld ? (options.writePolicy ?? session?.writePolicy) : COMMITTED
-    this.#policy = consequences.getsPolicy ? policyOf(ownPolicy, parts.context) : undefined
-    this.#wantsCommitWait = waitsWith(ownPolicy)
+    this.#commit = new Commit(parts)
+    this.#wantsCommitWait = this.#commit.add(session, consequences, consequences.isHeld ? options.writePolicy : COMMITTED)
   }
 
   /** Computes a read's fence. A write has none, but looks for a newer primary if its session knows of one. */
@@ -123,9 +110,8 @@ export class TrackedWrite<R> implements CommitTracker<R> {
     this.#doubts = session?.causal.doubts ?? 0
     this.#cacheWrite = cachesRows ? caches.begin(session.author, own.key, cluster.reached) : undefined
 
-    const waitsForReplicas = this.#policy !== undefined || (this.#wantsCommitWait && this.#parts.commitWait !== undefined)
-    this.#isCaptured = waitsForReplicas || this.#sessionNeedsPosition
-    return { capture: this.#isCaptured, policy: this.#policy }
+    this.#isCaptured = this.#commit.waitsForReplicas || this.#sessionNeedsPosition
+    return { capture: this.#isCaptured, policy: this.#commit.policy }
   }
 
   follow<T>({ node, lease }: WriteAttempt, answer: Promise<T>): Promise<T> {
@@ -135,31 +121,31 @@ export class TrackedWrite<R> implements CommitTracker<R> {
     return this.#statement.options.isStream ? callers.stream(this.#bookmark, source, noted) : noted
   }
 
-  afterAnswer(attempt: WriteAttempt, sent: Sent<R>): Promise<unknown> | undefined {
-    const { context, callers, commitWait } = this.#parts
-    const { session, options, consequences } = this.#statement
-    const { captured, error } = sent
+  afterAnswer(attempt: WriteAttempt, { captured, error, result }: Sent<R>): Promise<unknown> | undefined {
+    const { context, callers } = this.#parts
+    const { options, consequences } = this.#statement
+    const { node, lease } = attempt
+    const isUndone = error !== undefined
 
     if (this.#wantsCommitWait && options.read === undefined) context.onUnheldWrite?.()
-    if (this.#bookmark !== undefined) {
-      callers.sawPrimary(this.#bookmark, sourceOf(attempt.node, attempt.lease), captured, this.#seen)
-    }
-    if (this.#wantsCommitWait) this.#held = commitWait?.hold(captured, session && [session], consequences.isPrecaution)
+    if (this.#bookmark !== undefined) callers.sawPrimary(this.#bookmark, sourceOf(node, lease), captured, this.#seen)
+    if (!isUndone) this.#noteServed(attempt, captured)
 
-    if (error === undefined) this.#noteServed(attempt, captured)
-    return this.#recordCommit(attempt, sent)
+    if (this.#cacheWrite !== undefined) {
+      const rows = result === undefined ? undefined : options.own?.rowsOf(result)
+      this.#commit.stage(this.#cacheWrite, rows && { rows })
+    }
+
+    const isCaptured = this.#isCaptured
+    return this.#commit.end({ ...attempt, consequences, scopes: options.scopes, isCaptured, position: captured, isUndone })
   }
 
-  acknowledge(sent: Sent<R>, hasFailed: boolean): Promise<unknown> | undefined {
-    const { session, options, consequences } = this.#statement
-    // The statement may have committed before it failed, or its error may reveal another user's row.
-    if (hasFailed) return this.#held
+  acknowledge({ captured, wroteNothing }: Sent<R>, hasFailed: boolean): Promise<unknown> | undefined {
+    const { options, consequences } = this.#statement
+    if (hasFailed) return this.#commit.held
     if (!consequences.recordsPosition) return undefined
 
-    const wroteNothing = !consequences.getsPolicy || sent.wroteNothing
-    const sessions = session === undefined || wroteNothing ? [] : [session]
-    const policy = wroteNothing ? undefined : this.#policy
-    const acknowledged = this.#parts.commits.acknowledged(sessions, sent.captured, policy, options.signal, this.#held)
+    const acknowledged = this.#commit.acknowledge(captured, consequences.getsPolicy !== false && !wroteNothing, options.signal)
     if (acknowledged !== undefined) options.handler?.onHeld?.()
     return acknowledged
   }
@@ -229,32 +215,5 @@ export class TrackedWrite<R> implements CommitTracker<R> {
     }
 
     session?.served.readFrom(Position.zero, 0)
-  }
-
-  /** Gives the position to the session, and the rows to the session cache. Returns a promise while the token store writes. */
-  #recordCommit({ lease, node, sentAt }: WriteAttempt, { captured, error, result }: Sent<R>): Promise<void> | undefined {
-    const { context, commits } = this.#parts
-    const { options, session, consequences } = this.#statement
-    const cacheWrite = this.#cacheWrite
-
-    // Check for other writes of this user first: once recorded, this commit would count as one of them.
-    const isAlone = cacheWrite === undefined || context.caches.isAlone(cacheWrite)
-
-    const commit = {
-      node,
-      sentAt,
-      timeline: lease.writes,
-      acknowledged: consequences.recordsPosition && error === undefined,
-      isPending: consequences.isPrecaution,
-      isSkimmedRead: !consequences.countsWrite,
-    }
-    const stored = this.#isCaptured ? commits.entered(session, captured, options.scopes, commit) : undefined
-    if (!this.#isCaptured && consequences.countsWrite && error === undefined) node.load.noteCommit(context.clock.now())
-
-    if (cacheWrite !== undefined) {
-      const rows = isAlone && result !== undefined ? options.own?.rowsOf(result) : undefined
-      keepWritten(cacheWrite, rows && { rows }, captured, context)
-    }
-    return stored
   }
 }
