@@ -1,4 +1,5 @@
 import { BY_TABLE_MUTANTS } from './by-table.ts'
+import { COMMIT_MUTANTS } from './commits.ts'
 import { DEPENDENCY_MUTANTS } from './dependencies.ts'
 import { DIFFERENCE_MUTANTS } from './differences.ts'
 import { IDLE_CONNECTION_MUTANTS } from './idle-connections.ts'
@@ -29,6 +30,7 @@ import { WITH_OPTIONS_MUTANTS } from './with-options.ts'
 
 export const MUTANTS: readonly SourceMutant[] = [
   ...BY_TABLE_MUTANTS,
+  ...COMMIT_MUTANTS,
   ...DIFFERENCE_MUTANTS,
   ...DEPENDENCY_MUTANTS,
   ...IDLE_CONNECTION_MUTANTS,
