@@ -18,21 +18,15 @@ export const PIPELINE_MUTANTS: readonly SourceMutant[] = [
       'group-needs-no-fence',
       'readOnly: true, isCursor: true',
       "readOnly: true, guarantee: 'eventual', isCursor: true",
-      library('reads share a trip to the primary if the replica lags'),
+      library('queued reads see a commit that the replica lacks'),
     ],
   ]),
   ...mutantsOf('src/proxy/client/route/following-reads.ts', [
     [
-      'follower-overtakes-write',
-      'if (request === undefined || !mayFollow(request, client)) break',
-      'if (request === undefined) break',
-      proxy('with latest a read sees the write before it in the same pipeline'),
-    ],
-    [
       'follower-in-failed-transaction',
       ' && this.#client.status !== STATUS.failed',
       '',
-      proxy('after "begin read only", the answers are those of a direct connection'),
+      proxy('a cancelled read fails its transaction, and the reads behind it'),
     ],
     [
       'follower-shows-replica-error',

@@ -137,7 +137,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'proxy-ignores-cost',
       'cost: costOf(this.request),',
       '',
-      ['test/rules/costly-reads.long.test.ts', 'a costly read waits for a replica, on PostgreSQL and sees the write before it'],
+      testIn('costly-reads.long')('a costly read waits for a lagging replica, and sees the write before it'),
     ],
     [
       'transaction-changes-replica',

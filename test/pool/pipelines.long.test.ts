@@ -122,6 +122,16 @@ test('reads share a trip to the primary if the replica lags', async () => {
   })
 })
 
+test('queued reads see a commit that the replica lacks', async () => {
+  const db = await open()
+
+  await whilePaused(cluster, async () => {
+    await cluster.query('primary', "insert into notes values ('of another')")
+    const answers = await withClient(db.pool, client => answersTo(client, each(COUNT, Array(4).fill('of another'))))
+    expect(answers).toEqual(Array(4).fill({ count: 1 }))
+  })
+})
+
 test('a read that is queued later gets a fence of its own', async () => {
   const db = await open()
   onTestFinished(() => cluster.resume('replica-1'))

@@ -148,9 +148,11 @@ test('a read that the replica refuses runs on the primary, and the others keep t
   })
 })
 
-test('a cancel request ends only the read that runs', async () => {
+/** Sends three reads after `first`, and cancels the second. Resolves to the answer to the third. */
+async function answerBehindCancel(first: string): Promise<string[]> {
   const client = await openEventual()
   const sleeping = "select from pg_stat_activity where wait_event = 'PgSleep'"
+  await client.value(first)
 
   client.send(...where('a'), query(SLEEP), ...where('b'))
   expect(rowsOf(await client.until())).toEqual(on('replica-1', 'a'))
@@ -158,7 +160,15 @@ test('a cancel request ends only the read that runs', async () => {
   await client.server.cancel()
 
   expect(await client.until()).toContain('E ERROR 57014')
-  expect(rowsOf(await client.until())).toEqual(on('replica-1', 'b'))
+  return await client.until()
+}
+
+test('a cancel request ends only the read that runs', async () => {
+  expect(rowsOf(await answerBehindCancel('select'))).toEqual(on('replica-1', 'b'))
+})
+
+test('a cancelled read fails its transaction, and the reads behind it', async () => {
+  expect(await answerBehindCancel('begin read only')).toEqual(['E ERROR 25P02', 'Z E'])
 })
 
 test('the reads before an invalid message are answered', async () => {
