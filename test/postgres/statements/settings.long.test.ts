@@ -138,8 +138,11 @@ test('the polls go on if the role loses the right to see reloads', async () => {
   // The poll that is refused costs its connection. The next one asks for the stamp separately.
   const spy = vi.spyOn(pg.Client.prototype, 'query')
   onTestFinished(() => spy.mockRestore())
-  const separateQueries = () => spy.mock.calls.filter(([input]) => input?.name === 'tidemark_stamp').length
-  await until(() => read(db, PLAIN).then(() => separateQueries() > 4), 'the stamp is asked for separately')
+  const hasLastingConnection = () => {
+    const senders = spy.mock.contexts.filter((_, at) => spy.mock.calls[at]![0]?.name === 'tidemark_stamp')
+    return [...Map.groupBy(senders, client => client).values()].some(({ length }) => length >= 4)
+  }
+  await until(() => read(db, PLAIN).then(hasLastingConnection), 'one connection has asked several times')
   await servedBy('replica', db, PLAIN)
 })
 
