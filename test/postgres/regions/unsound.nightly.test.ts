@@ -36,11 +36,7 @@ const UNSOUND = {
   backendXid: [TABLE, SOUND, positionsOf('remote_lsn', `${ORIGINS} AND ${WORKER_IS_DONE}`)],
   latestEndLsn: [TABLE, SOUND, positionsOf('latest_end_lsn', "pg_stat_subscription ON roname = 'pg_' || subid")],
   withoutFirstRow: [TABLE, ` HAVING min(position) = '\${FIRST}'`, ''],
-  unfencedWrite: [
-    'database/executor.js',
-    'return this.#gate.whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.read === undefined)',
-    'return this.#writes.write(scope, options, send)',
-  ],
+  unfencedWrite: ['database/executor.js', "if (mode.isReady('write'))", 'if (true)'],
 } satisfies Record<string, Patch>
 
 /** Makes the log grow. */
