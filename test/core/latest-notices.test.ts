@@ -48,8 +48,9 @@ test('without a primary, reads fail at once, one line per outage says why, and e
     if (outage === 0) await pass(1_000)
 
     const startedAt = simulation.now()
+    // Tidemark's own error would only quote that of the driver.
     for (let read = 0; read < 10; read++)
-      await expect(during(() => db.readLatest(['k']))).rejects.toThrow('connection to a refused')
+      await expect(during(() => db.readLatest(['k']))).rejects.toThrow(/^connection to a refused/)
     expect(simulation.now() - startedAt).toBeLessThan(50)
     expect(await during(() => db.eventual.read(['k']))).toHaveLength(1)
     expect(lines.splice(0)).toEqual([expect.stringMatching(/^warn: reads fail until there is a primary \(a: .+db\.eventual$/)])
@@ -57,4 +58,13 @@ test('without a primary, reads fail at once, one line per outage says why, and e
     cluster.restart('a')
     await pass(3_000)
   }
+})
+
+test("without a primary, a session's read fails with Tidemark's own error", async () => {
+  const { cluster, db, during, pass } = await latestWorld({ lagMs: 0, ...SOME_WRITES })
+  cluster.crash('a')
+  await pass(1_000)
+
+  const session = db.session(undefined, { guarantee: 'latest' })
+  await expect(during(() => session.read(['k']))).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
 })
