@@ -58,11 +58,11 @@ test("each connection that rests goes back to the driver's pool", async () => {
   const timers = vi.spyOn(globalThis, 'setTimeout')
   onTestFinished(() => timers.mockRestore())
 
-  // The second one has only just been released when the first goes back.
+  // The second one has not rested long enough when the first goes back.
   first.release()
-  clock.freeze(90)
+  clock.freeze(50)
   second.release()
-  for (const ms of [20, 200]) clock.freeze(ms)
+  for (const ms of [50, 200]) clock.freeze(ms)
   expect(timers.mock.calls.filter(([, ms = 0]) => ms > 9 * MINUTE)).toHaveLength(2)
 })
 
