@@ -19,7 +19,7 @@ import { sampleTimeout } from './sample-timeout.ts'
 export type { AttachedDatabase, AttachOptions }
 
 /**
- * Routes the queries of a Knex instance through Tidemark, and resolves to the database for the middleware. For Knex 2.4 to
+ * Routes the queries of a Knex instance through Tidemark, and resolves to Tidemark's database object. For Knex 2.4 to
  * 3.3, with the client `pg` or `mysql2`.
  *
  * ```ts
