@@ -21,6 +21,14 @@ export const PIPELINE_MUTANTS: readonly SourceMutant[] = [
       library('queued reads see a commit that the replica lacks'),
     ],
   ]),
+  ...mutantsOf('src/modes/commits/tracked-step.ts', [
+    [
+      'early-write-hides-later-read',
+      'step.sentAt === undefined ? this.#bookmark?.seen : undefined',
+      'this.#bookmark?.seen',
+      library('with commit wait, the late answer to a write does not hide what its session has seen since'),
+    ],
+  ]),
   ...mutantsOf('src/proxy/client/route/following-reads.ts', [
     [
       'follower-in-failed-transaction',

@@ -3,6 +3,7 @@ import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { TidemarkConfig } from '../../src/engines/postgres/config.ts'
 import type { Tidemark } from '../../src/engines/postgres/index.ts'
+import { appliedOn } from '../../src/index.ts'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
 import { keepFlushing } from '../proxy/flushing.ts'
 import { openWaiting, portOf, warm } from '../support/database.ts'
@@ -117,7 +118,7 @@ test('reads share a trip to the primary if the replica lags', async () => {
 
   await whilePaused(cluster, async () => {
     await db.pool.query(INSERT, ['lag'])
-    const answers = await withClient(db.pool, client => wires.inOneTrip('primary', () => answersTo(client, each(WHERE))))
+    const answers = await wires.inOneTrip('primary', () => withClient(db.pool, client => answersTo(client, each(WHERE))))
     expect(answers).toEqual(on('primary'))
   })
 })
@@ -135,17 +136,81 @@ test('queued reads see a commit that the replica lacks', async () => {
 test('a read that is queued later gets a fence of its own', async () => {
   const db = await open()
   onTestFinished(() => cluster.resume('replica-1'))
+  let reader: pg.ClientBase
   let later: Promise<unknown[]> | undefined
 
-  await withClient(db.pool, async client => {
-    const writeAndRead = async () => {
-      await cluster.pause('replica-1')
-      await cluster.query('primary', "insert into notes values ('later')")
-      later = answersTo(client, [[COUNT, 'later']])
-    }
-    await wires.inOneTrip('replica-1', () => answersTo(client, each(WHERE)), writeAndRead)
-  })
+  const read = () =>
+    withClient(db.pool, client => {
+      reader = client
+      return answersTo(client, each(WHERE))
+    })
+  const writeAndRead = async () => {
+    await cluster.pause('replica-1')
+    await cluster.query('primary', "insert into notes values ('later')")
+    later = answersTo(reader, [[COUNT, 'later']])
+  }
+  await wires.inOneTrip('replica-1', read, writeAndRead)
   expect(await later).toEqual([{ count: 1 }])
+})
+
+test('with commit wait, the late answer to a write does not hide what its session has seen since', async () => {
+  const db = await open({ guarantee: 'commit-wait', commitWaitMs: 1_000 })
+  onTestFinished(() => cluster.resume('replica-1'))
+  const session = db.session()
+  const count = async (options = {}) => (await session.query(COUNT, ['seen'], options)).rows[0].count
+
+  const write = () =>
+    withClient(session.pool, async client => {
+      await client.query('set application_name = pinned')
+      await answersTo(client, each(INSERT, LABELS.with(-1, 'last-sent late')))
+    })
+  const seeLaterCommit = async () => {
+    const lastWrite = () => cluster.query('primary', "select from notes where text = 'last-sent late'")
+    await until(async () => (await lastWrite()).length > 0, 'the writes have run')
+    await cluster.caughtUp()
+    await cluster.pause('replica-1')
+    await cluster.query('primary', "insert into notes values ('seen')")
+    expect(await count({ on: 'primary' })).toBe(1)
+  }
+
+  await wires.inOneTrip('primary', write, seeLaterCommit)
+  expect(await count()).toBe(1)
+})
+
+test('a write that is refused for its policy has not run', async () => {
+  const db = await open({ guarantee: 'read-your-writes' })
+
+  const answers = await withClient(db.session(undefined, { writePolicy: appliedOn('nowhere') }).pool, async client => {
+    await client.query('set application_name = pinned')
+    return await answersTo(client, each(INSERT, ['refused', 'refused', 'refused']))
+  })
+  expect(answers).toEqual(Array(3).fill(expect.stringMatching(/configuration|nowhere/i)))
+  expect(await cluster.query('primary', "select from notes where text = 'refused'")).toEqual([])
+})
+
+/** Resolves to the answer to `statement`, which waits in the queue of a pinned client. */
+function whenQueued(pool: pg.Pool, statement: Sent): Promise<unknown> {
+  return withClient(pool, async client => {
+    await client.query('select pg_backend_pid()')
+    await client.query(statement[0], statement.slice(1))
+    return (await answersTo(client, [[WHERE, 'a'], statement]))[1]
+  })
+}
+
+test('a queued cancel request finds a client that has no connection', async () => {
+  const db = await open()
+
+  await withClient(db.pool, async other => {
+    const cancel: Sent = ['select pg_cancel_backend($1) as found', String((other as { processID?: number }).processID)]
+    // A request that Tidemark carries out itself does not bring its text to the catalog.
+    await db.pool.query(cancel[0], ['0'])
+    expect(await whenQueued(db.pool, cancel)).toEqual({ found: true })
+  })
+})
+
+test('a queued lag check of the replica pool asks the replica', async () => {
+  const db = await open()
+  expect(await whenQueued(db.replica.pool, ['select pg_is_in_recovery() as standby'])).toEqual({ standby: true })
 })
 
 test('results, errors and their order are those of a plain pool', async () => {

@@ -45,7 +45,8 @@ export class TrackedStep implements StepTracker {
 
     this.#join()
     this.#bookmark = step.session?.bookmark ?? connection.bookmark
-    this.#seen = this.#bookmark?.seen
+    // A pipelined write got its position before its turn, and its caller may have seen newer data in between.
+    this.#seen = step.sentAt === undefined ? this.#bookmark?.seen : undefined
     this.plan = {
       asks: (sent.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
       policy: sent.expectsEnd && transaction.record.mayHaveWritten && transaction.isOpen ? commit.policy : undefined,

@@ -6,6 +6,7 @@ import { afterRequest, type Connection, isPipelined, type QueryCallback, send } 
 import { isServerError } from '../driver/driver-errors.ts'
 import type { Reply } from '../driver/steps.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
+import { mayNameVirtualPid } from '../send/virtual-pid.ts'
 import { isTimeValue } from '../statement/text/dependencies.ts'
 import type { StatementTimer } from './timed-statement.ts'
 
@@ -14,10 +15,10 @@ export type Answer = Partial<Pick<Reply, 'result' | 'error' | 'positionError'>>
 /**
  * Whether the statement may be sent behind others that have no answer yet. `driver/plan.ts` says why a pooler rules that out.
  * Old values of sequences can be cleared only if the transaction has not failed, which depends on those answers.
- * A value such as `'now'` needs a check of the replica's clock.
+ * A value such as `'now'` needs a check of the replica's clock. No server knows a virtual PID.
  */
-export function mayPipe(lease: Lease, { values, classified }: ClientStatement<PostgresTypes>): boolean {
-  if (lease.writes === undefined && isTimeValue(values)) return false
+export function mayPipe(lease: Lease, { input, values, classified }: ClientStatement<PostgresTypes>): boolean {
+  if ((lease.writes === undefined && isTimeValue(values)) || mayNameVirtualPid(input)) return false
 
   const { statement, readsSequences } = classified
   const isAboutRows = statement.kind === 'read' || statement.targets.length > 0

@@ -33,6 +33,11 @@ export function dropVirtualPid(id: number): void {
   clients.delete(id)
 }
 
+/** Whether {@link cancelByVirtualPid} may carry out this statement. */
+export function mayNameVirtualPid(input: QueryInput): boolean {
+  return clients.size > 0 && REQUEST.test(statementText(input) ?? '')
+}
+
 /**
  * Carries out a statement that cancels a client by its virtual PID. Resolves to a statement that gives the caller the
  * expected result. Returns `undefined` for any other statement.

@@ -8,12 +8,14 @@
  */
 
 import type { PrimaryReason } from '../../../core/events/primary-reason.ts'
+import { OF_WRITE } from '../../../core/seam/consequences.ts'
 import type { Transaction } from '../../../core/transaction/transaction.ts'
 import type { StepAnswer, StepOutcome, StepPlan } from '../../../core/transaction/transaction-steps.ts'
 import type { Bookmark } from '../../../modes/bookmarks/bookmark.ts'
 import type { SessionStep } from '../../../modes/commits/session-step.ts'
 import type { Scope } from '../../../modes/scope.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'
+import { COMMITTED } from '../../../modes/strategies/policy-terms.ts'
 import type { StatementOptions } from '../options/query-options.ts'
 import { type DryRunStatement, DryRunTransaction } from '../send/dry-run-refusals.ts'
 import { countIfMoved } from '../send/moved-reads.ts'
@@ -264,10 +266,15 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Sends a statement before its turn, and returns what is left of {@link query}. `undefined`: nothing was sent. */
   sendEarly(statement: ClientStatement<T>): (() => Promise<StatementResult<T['result']>>) | undefined {
-    const { scope, classified } = statement
-    const { clock, commitWait } = this.#statements.executor
+    const { scope, classified, options } = statement
+    const { executor } = this.#statements
+    const { clock, commitWait } = executor
     // A position query must directly follow each of that session's reads.
     if (sessionOf(scope)?.guarantee === 'monotonic-reads') return undefined
+
+    // A write's own policy may refuse it at its turn.
+    const policy = options.writePolicy ?? sessionOf(executor.authorOf(scope, OF_WRITE))?.writePolicy
+    if (!classified.standby && policy !== undefined && policy !== COMMITTED) return undefined
 
     const mayCommit = !this.inTransaction && !classified.standby
     const isTracked = sessionOf(scope) !== undefined || scope === 'eventual' || commitWait !== undefined

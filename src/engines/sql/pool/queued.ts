@@ -43,10 +43,13 @@ export class Queued<T extends SqlTypes> {
   }
 }
 
-/** A signal would cancel whichever statement the server is running, and the session cache must know of a write before it is sent. */
+/**
+ * A signal would cancel whichever statement the server is running, and the session cache must know of a write before it is sent.
+ * A question about replication may need another server than the client's.
+ */
 function isPlain<T extends SqlTypes>({ input, classified, options }: ClientStatement<T>): boolean {
-  const { kind, isMulti, transactionAfter, leavesState, changesCatalog, looksBack } = classified.statement
+  const { kind, isMulti, transactionAfter, leavesState, changesCatalog, looksBack, showsReplication } = classified.statement
   const isSingle = (kind === 'read' || kind === 'write') && !isMulti && transactionAfter === 'unchanged'
-  const isAboutRows = !leavesState && !changesCatalog && !looksBack
+  const isAboutRows = !leavesState && !changesCatalog && !looksBack && !showsReplication
   return isSingle && isAboutRows && !isStream(input) && options.signal === undefined && options.cache === undefined
 }

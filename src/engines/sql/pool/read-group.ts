@@ -129,11 +129,10 @@ function readsFrom<T extends SqlTypes>(client: Client<T>, leader: Queued<T>): Ma
   return reads
 }
 
-/** A read that may run code needs a guard around it, and one that asks about replication has rules of its own. */
+/** A read that may run code needs a guard around it. */
 function mayShare<T extends SqlTypes>({ statements }: Client<T>, { classified, scope, options }: ClientStatement<T>): boolean {
   const isRouted = scope !== 'primary' && options.side !== 'primary' && options.on === undefined
-  const isPlain = classified.state === 'none' && !classified.statement.showsReplication
-  return isRouted && isPlain && needsOnlyFence(classified) && statements.isPlainRead(classified) === true
+  return isRouted && classified.state === 'none' && needsOnlyFence(classified) && statements.isPlainRead(classified) === true
 }
 
 function routeAlike(one: StatementOptions, other: StatementOptions): boolean {
