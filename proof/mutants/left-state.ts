@@ -49,8 +49,8 @@ export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/sql/state/callers.ts', [
     [
       'finished-request-keeps-tenant',
-      'request !== undefined && request.end === undefined',
-      'request !== undefined',
+      "key: request, pool, session, request: undefined, continues: 'except-tenant'",
+      "key: request, pool, session, request: undefined, continues: 'all'",
       ofCallers("jobs that inherit a finished request's context do not pass a tenant on"),
     ],
   ]),

@@ -8,7 +8,7 @@ import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.ts'
 // The catalog does not show that `drawn` writes.
 const SCHEMA = `
   CREATE TABLE notes (id int); CREATE SEQUENCE numbers;
-  CREATE FUNCTION draw(regclass) RETURNS bigint LANGUAGE internal AS 'nextval_oid';
+  CREATE FUNCTION draw(regclass) RETURNS bigint STABLE LANGUAGE internal AS 'nextval_oid';
   CREATE FUNCTION drawn() RETURNS int STABLE LANGUAGE sql AS $$ SELECT draw('numbers')::int $$`
 const SAVE = 'INSERT INTO notes VALUES ($1)'
 
