@@ -5,7 +5,7 @@ import { NodePosition } from '../../../src/core/node/node-position.ts'
 import { defineRung } from '../../../src/core/routing/ladder.ts'
 import type { CanaryOptions, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.ts'
 import type { CanaryResult } from '../../../src/index.ts'
-import { Position, replica, stale } from '../../../src/index.ts'
+import { replica, stale } from '../../../src/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
 import { openWaiting, until } from '../../support/database.ts'
 import { type Collected, collect } from '../../support/failover.ts'
@@ -93,20 +93,26 @@ test('its reads are none of the application’s: neither their waits nor their r
   expect(database.stats().reads.total).toBe(1)
 })
 
-/** A broken rung: serves stale rows, and claims that they include all writes. */
+/** A broken rung: takes the read's fence away, and claims that its replica has all writes. */
 const liar = defineRung({
   name: 'liar',
   fenced: true,
-  step: () => ({ kind: 'cached', entry: { rows: [{ n: '0' }], position: Position.zero, storedAt: 0 } }),
+  step(situation) {
+    Object.assign(situation.fence, { kind: 'none' })
+    return situation.cluster.node('replica-2')
+  },
 })
 
 test('a ladder that serves stale reads as fenced is a violation, on that path alone', async () => {
   const logged: string[] = []
-  ;(await open({ ladder: [liar], logger: { warn: line => void logged.push(line) } })).canary({ everyMs: 100 })
-  await seen('ladder')
+  const database = await open({ ladder: [liar], logger: { warn: line => void logged.push(line) } })
+  database.canary({ everyMs: 100, timeoutMs: 1_000 })
+  await until(() => of('replica replica-2').some(({ failed }) => failed === undefined), 'the replica has the table')
+  await cluster.pause('replica-2')
+
+  await until(() => of('ladder').filter(({ violated }) => violated).length >= 2, 'the canary sees it')
   await seen('replica replica-1')
-  for (const { violated, failed } of of('ladder')) expect([violated, failed]).toEqual([true, undefined])
-  for (const { violated } of [...of('primary'), ...of('replica replica-1')]) expect(violated).toBe(false)
+  expect(events.messages.filter(({ path, violated }) => violated && path !== 'ladder')).toEqual([])
   expect(logged.filter(line => line.includes('own write'))).toEqual([expect.stringContaining('by the path "ladder"')])
 })
 
