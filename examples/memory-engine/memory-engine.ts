@@ -1,5 +1,5 @@
 /**
- * A complete engine, as a model for your own. docs/reference/engine.md describes the types.
+ * A complete engine, as a model for your own. docs/reference/engine.md lists the types, and their doc comments have the contracts.
  *
  * ## 1. Where is a server?
  *
@@ -19,7 +19,7 @@
  * A server may come back from an older copy of itself, long before the monitor notices. So you may
  * reuse a connection only while the server still has the same incarnation.
  *
- * The reference has the duty of each method of `EngineNode`.
+ * The doc comments of `EngineNode` give the duty of each method.
  * If your engine has a pool of limited size, set `node.connectionsFor`. Then reads leave a
  * connection to writes.
  *
