@@ -143,10 +143,6 @@ class TokenCookies:
         began = int(written) + (TRANSIT_MS if kind == "p" else 0)
         self.keys.append(key)
         self.last_time = max(self.last_time, began)
-        seen = STAMPED.fullmatch(self.request.COOKIES.get(f"tidemark.seen-{key}", ""))
-        if seen and seen[1] == stamp:
-            self.tokens.add(seen[2])
-            return
 
         self.tokens.add(token)
         is_held = token in self.short and not self.is_overflowing

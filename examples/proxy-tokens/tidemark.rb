@@ -26,7 +26,7 @@ class TidemarkTokens
     LAST_NAME = /\Atidemark\.last-([\w-]{5})\z/
     LATE_NAME = /\Atidemark\.late-\d+\z/
     STAMP = /(\d+)-(?:(\d{1,4})([sp]))?/ # The request's time, its duration, and whether its token is partial.
-    STAMPED = /\A(\d{1,15}-\w{8})\.([\w-]{8,256})\z/
+    STAMPED = /\A\d{1,15}-\w{8}\.[\w-]{8,256}\z/
     FALLBACK = 'unknown-fallback' # Makes the middleware of 0.5.0 ask the primary.
     OVERFLOW = 'unknown-overflow' # Stands for the tokens that a burst left out.
     NO_TOKEN = /\A(unknown-|AQ[E-H].{5}A{8})/ # These two, and the fallback of the Node middleware.
@@ -87,8 +87,6 @@ class TidemarkTokens
       began = written.to_i + (kind == 'p' ? TRANSIT_MS : 0)
       @keys << key
       @last_time = [@last_time, began].max
-      seen = STAMPED.match(@all["tidemark.seen-#{key}"])
-      return @tokens |= [seen[2]] if seen && seen[1] == stamp
 
       @tokens |= [token]
       held = @short.include?(token) && !overflowing?

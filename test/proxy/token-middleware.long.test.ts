@@ -270,6 +270,22 @@ for (const framework of FRAMEWORKS) {
       expect(await browser.read(app, lastId)).toBe('found on the primary')
     })
 
+    test('the cookie `seen` of 0.6.0 is ignored, and the next write removes it', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const browser = new Browser()
+      const older = (await new Browser().post(app)).response.headers.get('tidemark-token')
+      await pauseReplica()
+      const id = await browser.write(app)
+      for (const name of browser.tokenCookies) browser.cookies.delete(name)
+      const [name, last] = [...browser.cookies].find(([name]) => name.startsWith('tidemark.last-'))!
+      const seen = name.replace('last-', 'seen-')
+      browser.cookies.set(seen, `${last.split('.')[0]}.${older}`)
+
+      expect(await browser.read(app, id)).toBe('found on the primary')
+      await browser.write(app)
+      expect(browser.cookies.has(seen)).toBe(false)
+    })
+
     test('small responses remove the many cookies that 0.5.0 has left', async ({ skip }) => {
       const [app] = await appsOr(skip)
       const browser = new Browser()
