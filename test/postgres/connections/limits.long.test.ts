@@ -5,7 +5,8 @@ import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/in
 import { tokenExchange } from '../../../src/http/index.ts'
 import { fastest, primary, replica } from '../../../src/index.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
-import { openWaiting, until } from '../../support/database.ts'
+import { openDatabase, openWaiting, until } from '../../support/database.ts'
+import { lock, untilBlocked } from '../../support/locks.ts'
 
 let cluster: Cluster
 let db: Tidemark
@@ -272,5 +273,28 @@ describe('close()', () => {
     const [running, waiting] = [count(), count().catch(error => error.message)]
     await closing.close()
     expect([(await running).rowCount, await waiting]).toEqual([1, 'Cannot use a pool after calling end on the pool'])
+  })
+
+  test("fails the statements in a full pool's queue with the driver's error, not as a timeout", async () => {
+    const servers = { cluster, engine: 'postgres' } as const
+    const nodes = [{ name: 'primary', url: cluster.url('primary') }]
+    const closing = await openDatabase(cluster, { guarantee: 'latest', nodes, pool: { max: 2 } })
+    const send = (text: string) => closing.pool.query(text).catch(error => error.message)
+    const writes = ["INSERT INTO notes VALUES ('first')", "INSERT INTO notes VALUES ('second')"]
+    const late = [READ, READ, "INSERT INTO notes VALUES ('late')"]
+
+    const unlock = await lock(servers, 'notes')
+    try {
+      for (const text of writes) void send(text)
+      await untilBlocked(servers, writes)
+      const queued = Promise.all(late.map(send))
+      await until(() => closing.pool.waitingCount === late.length, 'the statements have queued')
+
+      void closing.close()
+      expect(await queued).toEqual(late.map(() => 'Cannot use a pool after calling end on the pool'))
+    } finally {
+      await unlock()
+      await closing.close()
+    }
   })
 })

@@ -226,3 +226,8 @@ export function withCallersStack(error: unknown): unknown {
 export function connectTimedOut(): Error {
   return new Error('timeout exceeded when trying to connect')
 }
+
+/** The error of the driver's pool after its `end()`. */
+export function poolEnded(): Error {
+  return new Error('Cannot use a pool after calling end on the pool')
+}

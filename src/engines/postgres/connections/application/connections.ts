@@ -30,7 +30,7 @@ import { noteRelease } from '../../../sql/connections/repeated-set-up.ts'
 import type { PostgresNodeSpec } from '../../config.ts'
 import { clientsOf } from '../../driver/clients/client-fields.ts'
 import { nextIdleClient, stopIdleTimers, takeIdleClient } from '../../driver/clients/idle-clients.ts'
-import { requestClient } from '../../driver/clients/request-client.ts'
+import { endPool, requestClient } from '../../driver/clients/request-client.ts'
 import { LOGIN_TIMEOUT_MS, limitLogins } from '../../driver/config/limit-logins.ts'
 import { allowExit, type Connection, type Driver, destroy, untilDestroyed } from '../../driver/driver.ts'
 import { connectTimedOut } from '../../driver/driver-errors.ts'
@@ -412,7 +412,7 @@ export class Connections {
     if (!this.#ownsPool) return
 
     stopIdleTimers(this.pool)
-    await this.pool.end()
+    await endPool(this.pool)
   }
 
   #lease(connection: Connection, tag: Tag): PooledLease {

@@ -10,6 +10,7 @@ import type pg from 'pg'
 import type { Withdraw } from '../../../../core/fairness/pool-turns.ts'
 import { queueMicrotask } from '../../../../core/time/timers.ts'
 import type { Connection } from '../driver.ts'
+import { poolEnded } from '../driver-errors.ts'
 
 interface Pending {
   callback(error: Error): void
@@ -19,7 +20,7 @@ const WITHDRAWN = new Error('the request has stopped waiting for a connection')
 
 /** Calls back once, unless the request is withdrawn first. A client that is already being opened for it goes to the pool. */
 export function requestClient(pool: pg.Pool, callback: (error: unknown, connection: Connection | undefined) => void): Withdraw {
-  const queue = (pool as { readonly _pendingQueue?: Pending[] })._pendingQueue ?? []
+  const queue = queueOf(pool)
   const place = queue.length
   let isOver = false
   pool.connect((error, client) => {
@@ -36,4 +37,15 @@ export function requestClient(pool: pg.Pool, callback: (error: unknown, connecti
     // The call ends the pool's timer for `connectionTimeoutMillis`.
     if (at >= 0) queue.splice(at, 1)[0]!.callback(WITHDRAWN)
   }
+}
+
+/** Ends the pool, and fails the requests in its queue. The pool would never answer them, so they would wait for their timeout. */
+export function endPool(pool: pg.Pool): Promise<void> {
+  const ended = pool.end()
+  for (const pending of queueOf(pool).splice(0)) pending.callback(poolEnded())
+  return ended
+}
+
+function queueOf(pool: pg.Pool): Pending[] {
+  return (pool as { readonly _pendingQueue?: Pending[] })._pendingQueue ?? []
 }
