@@ -54,6 +54,14 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       full("an ORM's readers share one line, although each read names its own pool"),
     ],
   ]),
+  ...mutantsOf('src/modes/order/callers.ts', [
+    [
+      'pause-does-not-shorten-wait',
+      ' this.#queryLate()\n',
+      ' return\n',
+      moved("the job's pause of 10000 ms counts towards the wait for the replica"),
+    ],
+  ]),
   ...mutantsOf('src/modes/order/request-order.ts', [
     [
       'jobs-never-return',

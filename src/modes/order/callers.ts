@@ -28,13 +28,15 @@ import { untilAborted } from '../../core/time/until-aborted.ts'
 import type { FenceChange, Raise, Walk } from '../../core/walk/walk.ts'
 import { type Bookmark, neededOn, type Seen } from '../bookmarks/bookmark.ts'
 import type { CommitWaitContext, PrimaryPositions } from '../commit-wait/context.ts'
-import { ReadPoolBookmarks } from './read-pool-bookmarks.ts'
+import { LastingBookmark, ReadPoolBookmarks } from './read-pool-bookmarks.ts'
 import { Spread } from './spread.ts'
 
 /** A caller waits twice the expected time, plus this much for the polls. */
 const SLACK_MS = 50
 /** After a failed wait, the caller does not wait again for this multiple of the wait's budget. */
 const BACKOFF_FACTOR = 10
+/** While a replica lags by more than this, a job's ceiling is queried so long after the primary's answer. */
+const LATE_QUERY_MS = 1_000
 
 /** What the rule needs to know about one read. */
 export interface BoundRead {
@@ -62,6 +64,7 @@ export class Callers {
   readonly spread: Spread
   readonly #context: CommitWaitContext
   readonly #queries: PrimaryPositions
+  #hasLateQuery = false
 
   constructor(context: CommitWaitContext, queries: PrimaryPositions) {
     this.#context = context
@@ -73,6 +76,23 @@ export class Callers {
   /** Call it when a server's response has arrived, before the caller can act on it. */
   saw(bookmark: Bookmark, source: Source): void {
     bookmark.saw(source, this.#queries.upcoming)
+    if (bookmark instanceof LastingBookmark && source.node.role === 'primary') this.#queryLate()
+  }
+
+  /**
+   * Gives the ceiling its position while the job pauses. If only its next read asked, the position would include all commits of the
+   * pause, and that read would wait for the replica's whole lag. Any query that is sent after the answer gives a valid ceiling.
+   */
+  #queryLate(): void {
+    const { clock, cluster, monitor } = this.#context
+    const lags = ({ role, replay }: Node) => role !== 'primary' && replay.lagMs > LATE_QUERY_MS
+    if (this.#hasLateQuery || !cluster.nodes.some(lags)) return
+
+    this.#hasLateQuery = true
+    clock.setTimer(() => {
+      this.#hasLateQuery = false
+      if (!monitor.isStopped && !monitor.isResting) void this.#queries.fetch()
+    }, LATE_QUERY_MS)
   }
 
   /**

@@ -380,6 +380,21 @@ describe('after one read of the read pool has moved to the primary,', () => {
     expect(reads.slice(-25).map(({ node }) => node)).toEqual(Array(25).fill('b'))
   })
 
+  test.each([
+    [10_000, 100],
+    [6_000, 4_000],
+  ])("the job's pause of %i ms counts towards the wait for the replica", async (pauseMs, maxWaitMs) => {
+    const { db, during, pass, write, readPool, moved } = await movedJob({}, 8_000)
+    for (let pausedMs = 0; pausedMs < pauseMs; pausedMs += 200) await write().then(() => pass(200))
+
+    const startedAt = db.core.executor.clock.now()
+    const next = await during(() => readPool())
+
+    expect(db.core.executor.clock.now() - startedAt).toBeLessThan(maxWaitMs)
+    expect(next.node).toBe('b')
+    expect(next.value).toBeGreaterThanOrEqual(moved.value)
+  })
+
   test('no read waits long for a replica that has stopped', async () => {
     const { db, cluster, during, pass, readPool } = await movedJob({}, 8_000)
     cluster.pauseReplay('b')
