@@ -10,6 +10,7 @@ const otherVersion = (way: string) => same(`a replica with another version of a 
 const now = (name: string) => same(`now() in a read-only transaction ${name}`)
 const CURSOR = now('is not later than its reads, and such a transaction runs on the primary from then on')
 const TIME_VALUE = same("a parameter 'now' needs a replica with the primary's clock")
+const ESTIMATES = same('a transaction takes estimates from its replica only if it cannot move, and never statistics')
 const FIRST_LIST = [
   'test/mysql/differing-replica.long.test.ts',
   'a replica that differs, on MariaDB until the first list of views has arrived, the primary serves what may be a view',
@@ -21,7 +22,8 @@ const VIEWS = [
 
 export const DEPENDENCY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/postgres/statement/catalog/verdict.ts', [
-    ['code-hides-local-state', 'localName === undefined', 'true', CATALOG],
+    ['code-hides-local-state', '(name === undefined)', '(true)', CATALOG],
+    ['snapshot-shows-local-state', 'isApproximate: localName === undefined', 'isApproximate: true', ESTIMATES],
   ]),
   ...mutantsOf('src/engines/postgres/send/statements.ts', [
     ['read-ignores-function-version', '? classified.versionCheck :', '? undefined :', otherVersion('a single read')],

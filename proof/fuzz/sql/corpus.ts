@@ -110,7 +110,7 @@ export const REFUSED: readonly (readonly [text: string, reason: RegExp])[] = [
   ["select json_populate_record(h, '{}') from app.holders h", /app.odd: function app.is_odd is volatile/],
   ["select * from app.crowds where members = '{1}'", /relation app.crowds: function app.is_odd is volatile/],
   ['select * from pg_stat_activity', /relation pg_catalog.pg_stat_activity: function .* for the primary only/],
-  ["select pg_relation_size('users')", /pg_relation_size is for the primary only/],
+  ["select pg_relation_size('users')", /may read pg_relation_size/],
   ['select c from pg_class c', /it may read pg_class.\*/],
   ['select * from pg_locks', /relation pg_catalog.pg_locks: function pg_catalog.pg_lock_status is volatile/],
   ['select app.writes(1)', /function app.writes is volatile/],

@@ -23,10 +23,14 @@ afterAll(async () => {
 })
 
 /** Runs `work` in a read-only transaction. */
-async function reading<T>(pool: Tidemark['pool'], work: (client: pg.PoolClient) => Promise<T>): Promise<T> {
+async function reading<T>(
+  pool: Tidemark['pool'],
+  work: (client: pg.PoolClient) => Promise<T>,
+  begin = 'begin read only',
+): Promise<T> {
   const client = await pool.connect()
   try {
-    await client.query('begin read only')
+    await client.query(begin)
     return await work(client)
   } finally {
     await client.query('commit').finally(() => client.release())
@@ -119,10 +123,50 @@ describe('now() in a read-only transaction', () => {
     expect(await reading(db.pool, sync)).toMatchObject({ on_replica: false })
   })
 
+  test('is not behind age() of two times', async () => {
+    const text = 'select pg_is_in_recovery() as on_replica, max(age(at, at)) from changes'
+    await until(async () => (await reading(db.pool, client => rowOf(client, text))).on_replica, 'the replica serves')
+  })
+
   test('does not take the read pool off its replica', async () => {
     const text = 'select pg_is_in_recovery() as on_replica, now(), count(*) from changes'
     await until(async () => (await reading(db.replica.pool, client => rowOf(client, text))).on_replica, 'the replica serves')
   })
+})
+
+test('a transaction takes estimates from its replica only if it cannot move, and never statistics', async () => {
+  const SNAPSHOT = '/* tidemark: replica */ begin isolation level repeatable read read only'
+  await cluster.query(
+    'primary',
+    `create function estimate() returns real stable language sql as 'select max(reltuples) from pg_class';
+     create function scans() returns bigint stable language sql as 'select max(seq_scan) from pg_stat_user_tables'`,
+  )
+  await cluster.caughtUp()
+  await using own = await openWaiting(cluster, { guarantee: 'latest' })
+
+  /** Where `value` is read, after a read on the replica. A text is left to that replica until its names are looked up. */
+  async function placeOf(value: string, begin?: string): Promise<string | undefined> {
+    const placeBy = async (client: pg.PoolClient, shown: string) =>
+      (await client.query(`select pg_is_in_recovery() as on_replica, ${shown}`)).rows[0].on_replica ? 'replica' : 'primary'
+    const work = async (client: pg.PoolClient) =>
+      (await placeBy(client, 'count(*) from changes')) === 'replica'
+        ? placeBy(client, value).catch(({ code }) => code)
+        : undefined
+    return reading(own.pool, work, begin)
+  }
+
+  await expect.poll(() => placeOf('estimate(), scans()', SNAPSHOT)).toBe('TIDEMARK_NEEDS_PRIMARY')
+
+  for (const value of ['max(reltuples) from pg_class', "pg_total_relation_size('changes')", 'estimate()']) {
+    await expect.poll(() => placeOf(value), { message: value }).toBe('primary')
+
+    let place: string | undefined
+    await until(async () => {
+      place = await placeOf(value, SNAPSHOT)
+      return place !== undefined
+    }, 'a snapshot is on the replica')
+    expect(place, value).toBe('replica')
+  }
 })
 
 test.skipIf(faketimeMissing)("a parameter 'now' needs a replica with the primary's clock", async () => {

@@ -130,10 +130,11 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     return keeping === undefined ? super.query(statement, canMove) : keeping.then(() => super.query(statement, canMove))
   }
 
-  /** A replica also shows its settings. And it takes writes to tables, which it refuses with the server's own error. */
+  /** A replica also shows its settings and estimates. And it takes writes to tables, which it refuses with the server's own error. */
   override replicaTakes(classified: Classified): boolean {
     const { statement, state } = classified
     if (super.replicaTakes(classified) || statement.onlySetsLocally || statement.targets.length > 0) return true
+    if (classified.isApproximate) return true
     // A failed transaction refuses every single statement but its end.
     const isRefused = this.transaction.hasFailed && !statement.isMulti && statement.kind !== 'end' && statement.kind !== 'unknown'
     return isRefused || (statement.showsSettings && state === 'none' && statement.hint !== 'primary')

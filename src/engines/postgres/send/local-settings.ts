@@ -21,7 +21,7 @@ export function effectOf(sent: Statement): Effect {
   if (kind === 'end' || targets.length > 0) return 'none'
   if (kind === 'begin' || (onlySetsLocally && valuesOf(sent).flat().every(isPrimitive))) return 'repeatable'
   if (kind === 'session') return declaresCursor ? 'pins' : classified.state === 'none' ? 'repeatable' : 'needs-primary'
-  if (classified.isPending) return 'needs-primary'
+  if (classified.isPending || classified.isApproximate) return 'needs-primary'
 
   // The rule judges a name by every schema. On this search path, a namesake that writes may be out of reach.
   const isPlainOnPath =

@@ -10,6 +10,8 @@ export interface Classified extends SqlClassified, SessionUse {
   readonly dependsOnTransaction: boolean
   /** SQL that must succeed on a replica right before the read: see `catalog/version-check.ts`. Default: none. */
   readonly versionCheck?: string | undefined
+  /** Whether it needs the primary only for an exact value, so that a replica's answer is better than an error. Default false. */
+  readonly isApproximate?: boolean
   /** Whether it names a table that standbys have, or runs code that may read one. Default false. */
   readonly showsReplicatedRows?: boolean
   /**

@@ -21,8 +21,7 @@ const ABOUT_ONE_SERVER: ReadonlySet<string | undefined> = new Set([UNLOGGED, SEQ
 export const isAboutOneServer = (obstacle: string | undefined): boolean => ABOUT_ONE_SERVER.has(obstacle)
 
 /** Whether a relation with this obstacle has other rows on each server. */
-export const hasLocalRows = (obstacle: string | null): boolean =>
-  obstacle === UNLOGGED || obstacle === SEQUENCE || obstacle === FOREIGN
+export const hasLocalRows = (obstacle: string | null): boolean => obstacle === UNLOGGED || obstacle === SEQUENCE
 
 /** These members of a `CatalogRow` decide an object's own obstacle. */
 interface CatalogObject {

@@ -16,6 +16,7 @@ import {
   leavesMore,
   NO_USE,
   type SessionUse,
+  showingApproximate,
   showingLocal,
   USES_START_TIME,
 } from '../text/session-use.ts'
@@ -26,7 +27,7 @@ import { RUNS_UNSEEN_SQL } from './effects.ts'
 import { Inspection } from './inspection.ts'
 import { isPlainLibrary } from './libraries.ts'
 import { EVERY } from './name-list.ts'
-import { hasLocalRows } from './obstacles.ts'
+import { FOREIGN, hasLocalRows } from './obstacles.ts'
 import { changedBy } from './table-scopes.ts'
 
 /** `mayLock`: whether the statement may lock rows. PostgreSQL then also applies the policies for UPDATE. */
@@ -126,6 +127,7 @@ class Walk {
     const isPlain = library != null && isPlainLibrary(library)
     const isUnfollowedWrite = (kind === 'scope-target' || kind === 'scope-view') && obstacle !== null && body == null
     if (kind === 'relation' && hasLocalRows(obstacle)) this.#add(showingLocal(`${schema}.${name}`))
+    if (kind === 'relation' && obstacle === FOREIGN) this.#add(showingApproximate(`${schema}.${name}`))
     if (unread === 'language' || isUnfollowedWrite) this.#add(ANY_USE)
     if (unread === 'volatile' && !isPlain) this.#add({ ...ANY_USE, readsSettings: [] })
     if (library != null && !isPlain) this.#add({ ...NO_USE, readsSettings: effects.libraries.get(library) ?? 'any' })

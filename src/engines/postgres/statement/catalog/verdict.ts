@@ -13,6 +13,8 @@ export interface StandbyVerdict {
   readonly reason: string
   /** True if the only obstacle is a name that the catalog does not know. */
   readonly unknown: boolean
+  /** True if the only obstacle is a `SessionUse.approximateName`. Default false. */
+  readonly isApproximate?: boolean
 }
 
 const ALLOWED: StandbyVerdict = Object.freeze({ allowed: true, reason: '', unknown: false })
@@ -49,8 +51,10 @@ export function standbyVerdict(statement: Statement, catalog: Catalog): StandbyV
   if (obstacle !== undefined) return refusal(obstacle)
   if (unknown !== undefined) return { allowed: false, reason: unknown, unknown: true }
 
-  const { localName } = reachedUse(statement, catalog, false)
-  return localName === undefined ? ALLOWED : refusal(`it may read ${localName}, of which each server has its own version`)
+  const { localName, approximateName } = reachedUse(statement, catalog, false)
+  const name = localName ?? approximateName
+  if (name === undefined) return ALLOWED
+  return { ...refusal(`it may read ${name}, of which each server has its own version`), isApproximate: localName === undefined }
 }
 
 /** Whether an SQL text certainly writes nothing, on any server. Ignores hints such as `tidemark: replica`. */

@@ -26,6 +26,16 @@ export const OF_LAG_CHECKS: ReadonlySet<string> = new Set(
   ].flatMap(words),
 )
 
+/** Built-in functions whose result on a standby is close to the primary's. `dependencies.ts` prefers the primary for them. */
+export const APPROXIMATE: ReadonlySet<string> = new Set(
+  [
+    // sizes: a standby has other free space maps, and no rows of unlogged tables
+    'pg_relation_size pg_table_size pg_indexes_size pg_total_relation_size pg_database_size pg_tablespace_size',
+    // from the server's own libraries
+    'pg_timezone_names pg_timezone_abbrevs pg_timezone_abbrevs_abbrevs pg_timezone_abbrevs_zone pg_collation_actual_version',
+  ].flatMap(words),
+)
+
 /**
  * Built-in functions that may run on a standby, although they are labelled VOLATILE. Their result differs from call
  * to call, but they write nothing and leave nothing behind.
@@ -36,6 +46,7 @@ export const HARMLESS: ReadonlySet<string> = new Set(
     'random random_normal array_shuffle array_sample gen_random_uuid uuidv4 uuidv7',
     'clock_timestamp timeofday current_query pg_sleep pg_sleep_for pg_sleep_until',
     ...OF_RECOVERY,
+    ...APPROXIMATE,
     // shapes of relations: the same on a physical standby
     'pg_partition_tree pg_partition_ancestors',
     // changes a setting for one transaction (`Statement.leavesState` covers its other form)

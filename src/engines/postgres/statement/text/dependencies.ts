@@ -2,7 +2,7 @@
  * The one list of what PostgreSQL's built-in names depend on, besides replicated rows. A statement's text and a function's
  * source both consult it, and `catalog/reached-use.ts` passes the result on through views, functions and policies.
  */
-import { STATEFUL, words } from './builtins.ts'
+import { APPROXIMATE, STATEFUL, words } from './builtins.ts'
 import {
   ADVANCES_SEQUENCES,
   joined,
@@ -11,6 +11,7 @@ import {
   OF_TRANSACTION,
   READS_SEQUENCES,
   type SessionUse,
+  showingApproximate,
   showingLocal,
   USES_CLOCK,
   USES_START_TIME,
@@ -35,17 +36,14 @@ const LOCAL_FUNCTIONS: ReadonlySet<string> = new Set(
     'pg_cursor pg_prepared_statement pg_listening_channels',
     // the server's settings, slots, files and start time
     'pg_show_all_settings pg_get_replication_slots pg_config pg_available_extensions pg_available_extension_versions',
-    'pg_extension_update_paths pg_postmaster_start_time pg_conf_load_time pg_collation_actual_version',
-    'pg_timezone_names pg_timezone_abbrevs pg_timezone_abbrevs_abbrevs pg_timezone_abbrevs_zone pg_numa_available',
-    // sizes: a standby has other free space maps, and no rows of unlogged tables
-    'pg_relation_size pg_table_size pg_indexes_size pg_total_relation_size pg_database_size pg_tablespace_size',
+    'pg_extension_update_paths pg_postmaster_start_time pg_conf_load_time pg_numa_available',
   ].flatMap(words),
 )
 
 /** The prefix covers the functions behind `pg_stat_activity` and similar views. */
 export const isLocalFunction = (name: string): boolean => LOCAL_FUNCTIONS.has(name) || name.startsWith('pg_stat_')
 
-const LOCAL_COLUMNS: ReadonlySet<string> = new Set(
+const APPROXIMATE_COLUMNS: ReadonlySet<string> = new Set(
   [
     // VACUUM overwrites these in place. It commits nothing, so no fence waits for them.
     'reltuples relpages relallvisible relallfrozen relfrozenxid relminmxid datfrozenxid datminmxid',
@@ -55,16 +53,17 @@ const LOCAL_COLUMNS: ReadonlySet<string> = new Set(
 )
 
 /** What a column of this name depends on, in whichever table. */
-export const useOfColumn = (name: string): SessionUse => (LOCAL_COLUMNS.has(name) ? showingLocal(name) : NO_USE)
+export const useOfColumn = (name: string): SessionUse => (APPROXIMATE_COLUMNS.has(name) ? showingApproximate(name) : NO_USE)
 
 /** What all columns of a table depend on, as `*` returns them. */
 export function useOfWholeRow(table: string): SessionUse {
-  return table === 'pg_class' || table === 'pg_database' ? showingLocal(`${table}.*`) : NO_USE
+  return table === 'pg_class' || table === 'pg_database' ? showingApproximate(`${table}.*`) : NO_USE
 }
 
 /** What a call of the built-in function `name` depends on and leaves behind. Key words such as `current_date` count as calls. */
 export function useOfFunction(name: string): SessionUse {
   if (STATEFUL.has(name)) return LEAVES_ANYTHING
+  if (APPROXIMATE.has(name)) return showingApproximate(name)
   const use = FUNCTIONS.find(([names]) => names.test(name))?.[1] ?? NO_USE
   return isLocalFunction(name) ? joined(use, showingLocal(name)) : use
 }

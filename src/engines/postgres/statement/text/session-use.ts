@@ -30,6 +30,8 @@ export interface SessionUse extends SequenceUse {
   readonly usesClock: boolean
   /** A name whose value each server has for itself, such as its locks or statistics. `undefined`: it reaches none. */
   readonly localName: string | undefined
+  /** A name whose value on a replica is only close to the primary's, such as a size. `undefined`: it reaches none. */
+  readonly approximateName: string | undefined
 }
 
 export const NO_USE: SessionUse = Object.freeze({
@@ -38,6 +40,7 @@ export const NO_USE: SessionUse = Object.freeze({
   dependsOnTransaction: false,
   usesClock: false,
   localName: undefined,
+  approximateName: undefined,
   readsSequences: false,
   advancesSequences: false,
 })
@@ -47,6 +50,7 @@ export const ANY_USE: SessionUse = Object.freeze({
   dependsOnTransaction: true,
   usesClock: true,
   localName: undefined,
+  approximateName: undefined,
   readsSequences: true,
   advancesSequences: true,
 })
@@ -61,6 +65,7 @@ export const ADVANCES_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, advance
 export const READS_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, readsSequences: true })
 
 export const showingLocal = (localName: string): SessionUse => ({ ...NO_USE, localName })
+export const showingApproximate = (approximateName: string): SessionUse => ({ ...NO_USE, approximateName })
 
 /** `name` is `undefined` if it is computed. */
 export const reading = (name: string | undefined): SessionUse => ({
@@ -97,6 +102,7 @@ export function joined(one: SessionUse, other: SessionUse): SessionUse {
     dependsOnTransaction: one.dependsOnTransaction || other.dependsOnTransaction,
     usesClock: one.usesClock || other.usesClock,
     localName: one.localName ?? other.localName,
+    approximateName: one.approximateName ?? other.approximateName,
     readsSequences: one.readsSequences || other.readsSequences,
     advancesSequences: one.advancesSequences || other.advancesSequences,
   }

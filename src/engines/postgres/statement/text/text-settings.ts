@@ -80,6 +80,8 @@ export class TextSettings {
     if (name === 'current_setting') this.#add(reading(constantName(setting)))
     // It only takes locks away. Pools send it when they take a connection back.
     if (name === 'pg_advisory_unlock_all') return
+    // Only with one argument does it count from today.
+    if (name === 'age' && list(call.args).length === 2) return
     // Some of these belong to extensions, which can be installed in any schema.
     this.#add(STATEFUL.has(strings(call.funcname).at(-1) ?? '') ? LEAVES_ANYTHING : useOfFunction(name))
     if (name !== 'set_config') return
