@@ -38,6 +38,8 @@ const REMEDIES = {
 
 /** In a stored function, INTO fills a local variable, and the others may stand before a bracket. */
 const OF_PROCEDURES = /^(into|return|while|until|elseif|enum)$/
+/** MySQL wraps the columns of a view WITH ROLLUP in these. */
+const OF_ROLLUP = /^rollup_(group_item|sum_switcher)$/
 /** Stands for a token that has been dealt with. */
 const HARMLESS_WORD = 'coalesce'
 const END = 'end_of_definition'
@@ -89,7 +91,8 @@ export class Definitions {
   #judge({ kind, name }: Definition, tokens: readonly Token[]): Dependence {
     const isFollowed = (token: Token, at: number) =>
       mayCallStored(tokens, at) && this.#byName.get(nameOf(token))?.some(each => each.kind === 'function')
-    const rest = tokens.map((token, at) => (OF_PROCEDURES.test(token) || isFollowed(token, at) ? HARMLESS_WORD : token))
+    const isDealtWith = (token: Token, at: number) => OF_PROCEDURES.test(token) || OF_ROLLUP.test(token) || isFollowed(token, at)
+    const rest = tokens.map((token, at) => (isDealtWith(token, at) ? HARMLESS_WORD : token))
 
     const { replica, reason, callsCode, convertsTime = false } = analyseQuery(rest)
     const obstacle = `it reads the ${kind} ${name}: ${reason}`
