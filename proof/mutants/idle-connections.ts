@@ -6,7 +6,10 @@ const fake = (name: string) => ['test/postgres/connections/fake-timers.test.ts',
 const parity = (name: string) => ['test/engines/parity-idle.long.test.ts', `with Tidemark ${name}`] as const
 
 const GOES_BACK = frozen("each connection that rests goes back to the driver's pool")
-const SPREAD = parity('the replicas of a balanced address share the reads of pages that are 0 ms apart')
+const SPREAD = [
+  'src/engines/postgres/connections/application/idle-leases.test.ts',
+  'behind a balanced address, the connection used last is next, whichever server has answered last',
+] as const
 const LIFETIME = parity('a busy connection to a balanced address gets no further read after its lifetime')
 const OVERDUE = frozen('with allowExitOnIdle, closing an overdue connection does not keep the process alive')
 const ENDED = frozen("closing an idle process's own connections does not keep it alive")
