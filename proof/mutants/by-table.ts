@@ -3,6 +3,8 @@ import { mutantsOf, type SourceMutant } from './mutant.ts'
 
 const onServers = (name: string) => ['test/postgres/guarantees/latest-by-table.long.test.ts', name] as const
 const byDefault = (name: string) => ['test/core/by-table.test.ts', name] as const
+const afterLock = (name: string) =>
+  onServers(`a read does not wait on the replica for a lock that the primary has released ${name}`)
 const SCHEMA_CHANGES = [
   'test/postgres/guarantees/by-table-ddl.long.test.ts',
   'on the newest version a read of a table that nobody has changed needs each change of the schema, after which its tables are looked up again',
@@ -30,9 +32,38 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/engines/postgres/server/wal/table-files.ts', [
     ['catalog-updates-are-ignored', 'isInsert && this.#ignoringInserts', 'this.#ignoringInserts', SCHEMA_CHANGES],
+    [
+      'compressed-rows-count-for-no-hypertable',
+      "'_timescaledb_internal'",
+      "'elsewhere'",
+      [
+        SCHEMA_CHANGES[0],
+        "on the newest version a read of a table that nobody has changed needs a change of a hypertable's compressed rows, but not of its other chunks",
+      ],
+    ],
   ]),
   ...mutantsOf('src/engines/postgres/connections/internal/table-log.ts', [
-    ['ddl-in-savepoint-is-overlooked', '[transaction, ...subtransactions].filter', '[transaction].filter', SCHEMA_CHANGES],
+    [
+      'ddl-in-savepoint-is-overlooked',
+      'suspects = [transaction, ...subtransactions]',
+      'suspects = [transaction]',
+      SCHEMA_CHANGES,
+    ],
+    [
+      'locks-mark-no-table',
+      "kind === 'lock') {",
+      "kind === 'lock') {\n      return []",
+      afterLock('after a commit without changes'),
+    ],
+    ['rollback-hides-lock', "lockers.length > 0 ? 'commit' : kind", 'kind', afterLock('after a rollback')],
+  ]),
+  ...mutantsOf('src/engines/postgres/statement/catalog/table-scopes.ts', [
+    [
+      'plans-ignore-new-indexes',
+      ' || statement.showsIndexes',
+      '',
+      onServers('a commit counts for the tables that it has changed, and for no other a plan needs a new index'),
+    ],
   ]),
   ...mutantsOf('src/engines/postgres/server/wal/transaction-snapshot.ts', [
     [

@@ -89,6 +89,17 @@ describe.each([
       expect((await effectsOf(WITHOUT_NEW_MEANING)).filter(each => !each.isNeeded)).toEqual([])
     })
 
+    // These tables are laid out as TimescaleDB's are. Its compression is in no package of Debian.
+    test("needs a change of a hypertable's compressed rows, but not of its other chunks", async () => {
+      await client.query(`CREATE SCHEMA _timescaledb_internal; CREATE TABLE metrics (n int);
+        CREATE TABLE _timescaledb_internal.chunk () INHERITS (metrics); CREATE TABLE _timescaledb_internal.compressed (n int);
+        CREATE TABLE _timescaledb_internal.compressed_chunk () INHERITS (_timescaledb_internal.compressed)`)
+      const inserts = ['chunk', 'compressed_chunk'].map(table => `INSERT INTO _timescaledb_internal.${table} VALUES (1)`)
+      // The first change of a file may count for all tables.
+      await effectsOf(inserts)
+      expect((await effectsOf(inserts)).map(each => each.isNeeded)).toEqual([false, true])
+    })
+
     test('needs each change of the schema, after which its tables are looked up again', async () => {
       expect((await effectsOf(SCHEMA_CHANGES)).filter(each => !each.isNeeded || !each.isSchemaChanged)).toEqual([])
     })

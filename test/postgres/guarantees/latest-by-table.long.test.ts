@@ -28,7 +28,8 @@ const SCHEMA = `
   CREATE TABLE wide (n int); INSERT INTO wide SELECT generate_series(1, 1000);
   CREATE FOREIGN DATA WRAPPER far; CREATE SERVER far FOREIGN DATA WRAPPER far; CREATE TABLE spread (n int) PARTITION BY LIST (n);
   CREATE TABLE near PARTITION OF spread FOR VALUES IN (1); CREATE FOREIGN TABLE far PARTITION OF spread DEFAULT SERVER far;
-  CREATE TABLE emptied AS SELECT 1 AS n;
+  CREATE TABLE emptied AS SELECT 1 AS n; CREATE TABLE planned AS TABLE wide; ANALYZE planned;
+  CREATE TABLE locked (n int PRIMARY KEY);
   CREATE VIEW over_plain AS SELECT n FROM plain; CREATE VIEW moving AS SELECT n FROM quiet;
   CREATE ROLE app LOGIN PASSWORD 'app'; CREATE ROLE stranger LOGIN PASSWORD 'stranger';
   GRANT SELECT ON ALL TABLES IN SCHEMA public TO app, stranger`
@@ -94,10 +95,18 @@ async function open(user = 'app', options: { latestByTable?: boolean } = { lates
 const countOf = async (from: Pick<pg.Pool, 'query'>, table: string): Promise<number> =>
   (await from.query(`SELECT count(*)::int AS n FROM ${table}`)).rows[0].n
 
+/**
+ * Lets Tidemark learn the files of the tables. The first change of a file counts for all tables if the server has just logged
+ * something that is not on disk yet, as its background writer does every 15 s.
+ */
+const TOUCH_TABLES = `BEGIN; INSERT INTO quiet VALUES (1); INSERT INTO plain VALUES (1); INSERT INTO orders VALUES (1);
+  INSERT INTO early VALUES (1); INSERT INTO late VALUES (2); INSERT INTO users VALUES (3); INSERT INTO posts VALUES (3); ROLLBACK`
+
 /** Pauses the replica at a point from which it serves `tables` although another table has changed. */
 async function pauseWithMarks(db: Tidemark, ...tables: string[]): Promise<void> {
   await until(async () => {
     await cluster.resume('replica-1')
+    await outsider.query(TOUCH_TABLES)
     // A commit flushes the log. Without one the replica would wait for the next flush.
     await outsider.query('INSERT INTO busy VALUES (1)')
     await cluster.caughtUp()
@@ -148,6 +157,7 @@ describe('a commit counts for the tables that it has changed, and for no other',
     const { db, warnings } = await open()
     await pauseWithMarks(db, 'quiet', table)
     await outsider.query(sql)
+    await outsider.query("SELECT pg_logical_emit_message(false, 'not on disk', '')")
     await expectCurrent(db, table)
     await expectOnReplica(db, 'quiet')
     expect(warnings).toEqual([])
@@ -196,6 +206,23 @@ describe('a commit counts for the tables that it has changed, and for no other',
     await expectOnReplica(db, 'wide')
   })
 
+  test.each([
+    ['a plan', 'EXPLAIN SELECT FROM planned WHERE n = 1', 'CREATE INDEX ON planned (n)'],
+    [
+      'the name of a relation',
+      "SELECT count(*) FROM generate_series(16384, 17000) i WHERE i::regclass::text = 'named'",
+      'CREATE INDEX named ON planned (n)',
+    ],
+  ])('%s needs a new index', async (_, read, sql) => {
+    const { db } = await open()
+    await db.pool.query(read)
+    await pauseWithMarks(db, 'quiet')
+    await outsider.query(sql)
+    const current = (await outsider.query(read)).rows
+    expect((await db.pool.query(read)).rows).toEqual(current)
+    expect((await db.eventual.pool.query(read)).rows).not.toEqual(current)
+  })
+
   test('a transaction counts from its commit on, although its change was read from the log before', async () => {
     const { db } = await open()
     await pauseWithMarks(db, 'quiet', 'plain')
@@ -207,6 +234,31 @@ describe('a commit counts for the tables that it has changed, and for no other',
     await writer.query('COMMIT')
     await expectCurrent(db, 'plain')
     await expectOnReplica(db, 'quiet')
+  })
+})
+
+describe('a read does not wait on the replica for a lock that the primary has released', () => {
+  test.each([
+    ['after a commit without changes', 'LOCK locked', 'COMMIT'],
+    ['after a rollback', 'SAVEPOINT s; LOCK locked; RELEASE s', 'ROLLBACK'],
+    ['on an index', 'REINDEX TABLE locked', 'ROLLBACK'],
+  ])('%s', async (_, locking, end) => {
+    const { db } = await open()
+    const writer = await connect()
+    onTestFinished(() => writer.end())
+    await pauseWithMarks(db, 'locked')
+    // See `TOUCH_TABLES`.
+    await writer.query('BEGIN; LOCK locked; COMMIT')
+    await pauseWithMarks(db, 'locked')
+    await writer.query(`BEGIN; ${locking}`)
+    await pauseWithMarks(db, 'quiet')
+    await writer.query(end)
+    // Flushes the end of the transaction, which would otherwise count for all tables.
+    await outsider.query('INSERT INTO busy VALUES (1)')
+
+    await countOf(db.pool, 'locked')
+    expect(last).toMatchObject({ node: 'primary', reroutes: 0 })
+    if (locking.includes('LOCK')) await expectOnReplica(db, 'quiet')
   })
 })
 

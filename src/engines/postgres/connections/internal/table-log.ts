@@ -13,6 +13,9 @@
  *   the schema, too.
  * - A file is looked up after the log was read, and may have been renamed in between. So the name counts only when the
  *   log has been read on, up to the moment of the look-up.
+ *
+ * **An ACCESS EXCLUSIVE lock counts as a change of its table,** and the end of its transaction as a commit, even after a rollback. A replica
+ * holds or awaits that lock until it has applied this end, so a read would wait there for as long as the replica lags.
  */
 import type { LogAnswer, LogRequest } from '../../../../core/execution/engine.ts'
 import { type LogRecord, LogUnavailable } from '../../../../core/execution/log-part.ts'
@@ -75,6 +78,8 @@ export class TableLog {
   #older = new Set<number>()
   /** Open transactions and subtransactions that have changed a catalog, or a file that is not known. */
   readonly #suspects = new Set<string>()
+  /** Open transactions and subtransactions that have taken an ACCESS EXCLUSIVE lock. */
+  readonly #lockers = new Set<string>()
 
   constructor(clock: Clock, onSchemaChange: () => void) {
     this.#clock = clock
@@ -104,6 +109,7 @@ export class TableLog {
     this.#older = new Set([...running, ...unlisted])
     this.#changing.clear()
     this.#suspects.clear()
+    this.#lockers.clear()
     this.#forgetSchema()
     const records = [...this.#older].map((xid): LogRecord => ({ kind: 'change', transaction: String(xid) }))
     return { seen, to: from, records, ended: [], busyMs: STATEMENT_MS }
@@ -112,7 +118,9 @@ export class TableLog {
   /** Changes nothing until its last query has answered, since a failed call may be repeated on another connection. */
   async #goOn(lease: OwnLease, from: bigint, before: Snapshot, snapshot: Snapshot): Promise<LogAnswer> {
     let part = await this.#lines(lease, from)
-    const files = part.lines.flatMap(([kind, , file]) => (kind === 'change' && file !== '?' ? [file!] : []))
+    const files = part.lines.flatMap(([kind, , file = '?']) =>
+      (kind === 'change' || kind === 'lock') && file !== '?' ? [file] : [],
+    )
     const missing = [...new Set(files)].filter(file => !this.#files.has(file))
     let found: readonly FileRow[] = []
     if (missing.length > 0) {
@@ -139,6 +147,11 @@ export class TableLog {
       return [{ kind, transaction, tables }]
     }
 
+    if (kind === 'lock') {
+      this.#lockers.add(transaction)
+      return rest.map(file => ({ kind: 'change', transaction, tables: this.#files.tablesOf(file, false) }))
+    }
+
     const [end = '', flags = '', ...subtransactions] = rest
     if ((kind !== 'commit' && kind !== 'abort') || !/^\d+$/.test(transaction)) throw new Error('a record was not understood')
     // It may have been prepared long ago, even on another server.
@@ -147,7 +160,8 @@ export class TableLog {
     // An older transaction needs no entry: `#older` reports its end as a change of the schema.
     if (kind === 'commit' && flags.includes('s') && (wasPrepared || suspects.length > 0)) this.#changing.add(Number(transaction))
 
-    const ended: LogRecord = { kind, transaction, subtransactions, end: parseLsn(end) }
+    const lockers = [transaction, ...subtransactions].filter(xid => this.#lockers.delete(xid))
+    const ended: LogRecord = { kind: lockers.length > 0 ? 'commit' : kind, transaction, subtransactions, end: parseLsn(end) }
     return wasPrepared ? [{ kind: 'change', transaction }, ended] : [ended]
   }
 

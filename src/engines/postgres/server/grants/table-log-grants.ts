@@ -35,6 +35,7 @@ const WITHOUT_ROWS = `'XLOG', 'Storage', 'CLOG', 'Database', 'Tablespace', 'Mult
  * - `decoded`: how many records there were.
  * - `records`: the lines for the records that matter, in the order of the log, and each distinct line once:
  *   - `change XID TABLESPACE/FILE`, or `change XID ?` if the file is not known. A last word `i`: rows were inserted.
+ *   - `lock XID FILE`: an ACCESS EXCLUSIVE lock. The file is as above, and is missing for an index or a relation that no read can see.
  *   - `commit XID END FLAGS SUBXID…` and `abort …`. The flag `s`: it has changed a catalog. `p`: it was prepared.
  *
  * In-place updates are left out. They are not transactional, and only keep a catalog's statistics and hints current.
@@ -54,7 +55,12 @@ BEGIN
         end_lsn,
         concat('-', CASE WHEN description LIKE '%%inval%%' THEN 's' END, CASE WHEN record_type LIKE '%%PREPARED' THEN 'p' END),
         substring(description FROM 'subxacts: ([0-9 ]*[0-9])')) END
-      WHEN xid = '0' OR resource_manager IN (${WITHOUT_ROWS}) THEN NULL
+      WHEN xid = '0' THEN NULL
+      WHEN resource_manager = 'Standby' AND record_type = 'LOCK' AND split_part(description, ' ', 4) = here THEN
+        concat_ws(' ', 'lock', xid, (
+          SELECT CASE WHEN relkind IN ('r', 'm') THEN reltablespace || '/' || relfilenode ELSE '?' END FROM pg_class
+          WHERE oid = split_part(description, ' ', 6)::oid AND relpersistence = 'p' AND relkind NOT IN ('i', 'I')))
+      WHEN resource_manager IN (${WITHOUT_ROWS}) THEN NULL
       WHEN resource_manager NOT IN ('Heap', 'Heap2') THEN 'change ' || xid || ' ?'
       WHEN record_type ~ '^(LOCK|PRUNE|VISIBLE|FREEZE|VACUUM|NEW_CID|INPLACE)' THEN NULL
       WHEN file[2] = here THEN 'change ' || xid || ' ' || file[1] || '/' || file[3]

@@ -26,6 +26,13 @@ const EQUALS = 'OPERATOR(pg_catalog.=)'
 const WITHOUT_EFFECT = "'{2619,2840,3429,3430,2610}'::pg_catalog.oid[]"
 /** `pg_class`, `pg_attribute` and `pg_depend`. */
 const INSERTS_WITHOUT_EFFECT = "'{1259,1249,2608}'::pg_catalog.oid[]"
+/**
+ * TimescaleDB keeps compressed rows in tables that do not inherit from their hypertable, and a DELETE may change only those. So a
+ * table in its schema counts for all tables, unless it has a parent elsewhere, as an uncompressed chunk does.
+ */
+const MAY_HOLD_COMPRESSED_ROWS = `c.relnamespace ${EQUALS} pg_catalog.to_regnamespace('_timescaledb_internal')::pg_catalog.oid
+  AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits JOIN pg_catalog.pg_class parent ON parent.oid ${EQUALS} inhparent
+    WHERE inhrelid ${EQUALS} c.oid AND parent.relnamespace OPERATOR(pg_catalog.<>) c.relnamespace)`
 
 /**
  * `$1`: the files, with commas between. A TOAST table has an empty family: its rows change only together with those of
@@ -36,6 +43,7 @@ export const FILES_QUERY = `SELECT file, pg_catalog.pg_current_wal_insert_lsn():
     WHEN c.oid ${EQUALS} ANY (${WITHOUT_EFFECT}) THEN '[]'
     WHEN c.oid OPERATOR(pg_catalog.<) 16384::pg_catalog.oid THEN NULL
     WHEN c.relkind ${EQUALS} 't' THEN '[]'
+    WHEN ${MAY_HOLD_COMPRESSED_ROWS} THEN NULL
     WHEN c.relkind ${EQUALS} 'r' OR c.relkind ${EQUALS} 'm' THEN (
       WITH RECURSIVE family(name) AS (
         SELECT c.relname

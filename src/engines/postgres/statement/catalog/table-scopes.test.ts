@@ -50,7 +50,6 @@ describe('of a read', () => {
     ['select * from a, public.b where exists (select from c)', 'a b c'],
     ['with a as (select * from b) select * from a', 'b'],
     ['copy a to stdout', 'a'],
-    ['explain select * from a', 'a'],
     ['/* tidemark: primary */ select * from a', 'a'],
   ])('%s: %s', (text, expected) => expect(scopes(text)).toBe(expected))
 
@@ -66,6 +65,8 @@ describe('of a read', () => {
     'select 1 @@@ 1',
     'select 1::unknown',
     'select xmax from a',
+    'explain select * from a',
+    'select 1::regclass',
     'select * from a for update',
     'select 1; select * from a',
   ])('any: %s', text => expect(scopes(text)).toBeUndefined())

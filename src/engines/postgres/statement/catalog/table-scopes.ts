@@ -43,7 +43,8 @@
  *
  * A read shows the rows of the relations that it names. Views are replaced by their queries, and policies are added.
  * By point 4 its functions read no tables. System catalogs, foreign tables and temporary tables are refused. A
- * materialized view counts as a table. Only REFRESH writes it, and REFRESH marks all tables.
+ * materialized view counts as a table. Only REFRESH writes it, and REFRESH marks all tables. A read that shows indexes or
+ * statistics is refused, because reading by table counts them for no table (`server/wal/table-files.ts`).
  *
  * **Names.** A name stands for the relations of that name in all schemas. So two tables may share a scope, and a read
  * may wait without need. But one table never has two scopes, whatever the `search_path` is.
@@ -117,7 +118,7 @@ class Walk {
 
   #names(statement: Statement): boolean {
     return (
-      (this.#writes || !statement.showsLocks) &&
+      (this.#writes || !(statement.showsLocks || statement.showsIndexes)) &&
       statement.functions.every(name => this.#function(name)) &&
       statement.operators.every(name => this.#operator(name)) &&
       statement.types.every(name => this.#type(name)) &&

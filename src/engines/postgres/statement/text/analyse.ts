@@ -136,7 +136,7 @@ function settingsOf(statements: readonly Fields[], parts: readonly Part[], { set
 }
 
 const NOTHING_NAMED = { functions: [], operators: [], relations: [], types: [], attributes: [], fields: [] } as const
-const NO_NAMES = { ...NOTHING_NAMED, showsLocks: false } as const
+const NO_NAMES = { ...NOTHING_NAMED, showsLocks: false, showsIndexes: false } as const
 
 function namesOf(names: NameCollector) {
   return {
@@ -147,6 +147,7 @@ function namesOf(names: NameCollector) {
     attributes: [...names.attributes],
     fields: [...names.fields],
     showsLocks: names.showsLocks,
+    showsIndexes: names.otherNodes.has('ExplainStmt') || names.types.list().some(({ name }) => name === 'regclass'),
   }
 }
 

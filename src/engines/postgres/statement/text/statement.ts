@@ -138,6 +138,8 @@ export interface Statement extends TextAccess {
   readonly fields: readonly string[]
   /** Whether the text names the column `xmax`. It shows which transaction has locked a row. */
   readonly showsLocks: boolean
+  /** Whether a new index or new statistics may change the result: the text has EXPLAIN, or the type `regclass`. */
+  readonly showsIndexes: boolean
   /**
    * The tables that INSERT, UPDATE, DELETE and MERGE write, also inside WITH. Empty if the text has more than one
    * statement, or a part that does not only read, write or lock rows.
