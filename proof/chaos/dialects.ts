@@ -1,8 +1,10 @@
 /** The SQL of a chaos run, for each kind of database. Every write also notes in the table `audit` which value it replaced. */
 import { connect, type Socket } from 'node:net'
 import type { Readable } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createConnection } from 'mysql2'
 import pg from 'pg'
+import { REPLICATION_MS } from '../../src/engines/mysql/connections/identify/observer.ts'
 import { tableLogGrantsFor } from '../../src/engines/postgres/server/grants/table-log-grants.ts'
 import type { Cluster } from '../../src/testing/index.ts'
 import { until } from '../../src/testing/until.ts'
@@ -24,11 +26,8 @@ export interface Dialect {
   readonly occupy: string
   /** Makes a replica a primary. */
   readonly promote: readonly string[]
-  /**
-   * Makes a replica stream from the replica at this port, until it is rebuilt. Absent on MySQL, where a running process takes
-   * that change of source for the operator's choice of the next primary.
-   */
-  cascade?(cluster: Cluster, node: string, port: number): Promise<void>
+  /** Makes a replica stream from the replica at this port, until it is rebuilt. */
+  cascade(cluster: Cluster, node: string, port: number): Promise<void>
   /** Opens a replication connection, as a backup tool does. Resolves to the function that closes it. */
   readLog(url: string): Promise<() => unknown>
   /** Whether a running primary can become a replica. */
@@ -99,6 +98,17 @@ const mysql: Dialect = {
   plainWrite: 'UPDATE item JOIN (SELECT ? AS k) AS given ON item.key = given.k SET item.value = ?',
   occupy: 'SELECT SLEEP(0.5)',
   promote: ['STOP REPLICA', 'RESET REPLICA ALL', 'SET GLOBAL read_only = OFF'],
+  async cascade(cluster, node, port) {
+    const change = `/*!80000 CHANGE REPLICATION SOURCE TO SOURCE_PORT = ${port} */ /*M! CHANGE MASTER TO MASTER_PORT = ${port} */`
+    for (const sql of ['STOP REPLICA', change, 'START REPLICA']) await cluster.query(node, sql)
+    const isMoved = async () => {
+      const [status] = await cluster.query(node, 'SHOW REPLICA STATUS')
+      return /^Waiting for (source|master) to send event/.test(String(status!.Replica_IO_State ?? status!.Slave_IO_State))
+    }
+    await until(isMoved, { timeoutMs: CASCADE_TIMEOUT_MS, describe: () => `${node} was a cascading replica` })
+    // A router's polls reuse a replica's source for this long.
+    await sleep(REPLICATION_MS)
+  },
   async readLog(url) {
     const tool = createConnection(url).on('error', () => {})
     await tool

@@ -90,15 +90,15 @@ export async function promoteStray({ cluster, dialect, injected }: Scene, { hold
 }
 
 /**
- * A replica, on PostgreSQL with a cascading one, is promoted by mistake, and then a backup tool reads its log. Every router must
- * keep the primary. Finally both replicas are rebuilt.
+ * A replica with a cascading replica is promoted by mistake, and then a backup tool reads its log. Every router must keep the
+ * primary. Finally both replicas are rebuilt.
  */
 export async function backUpStray(
   { cluster, dialect, routers, injected }: Scene,
   { holdMs, variant }: PlannedFault,
 ): Promise<void> {
   const [stray, cascading] = inTurn(cluster, variant)
-  await dialect.cascade?.(cluster, cascading, Number(new URL(cluster.url(stray, { direct: true })).port))
+  await dialect.cascade(cluster, cascading, Number(new URL(cluster.url(stray, { direct: true })).port))
   // The second answer of a node was asked for after the first, and so after the change.
   for (const node of [cascading, cascading, stray, stray]) await untilPolledAgain(routers, node, RECOGNISED_TIMEOUT_MS)
 

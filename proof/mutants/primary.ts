@@ -42,6 +42,15 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/core/failover/gtid-claims.ts', [
     [
+      'cascade-is-pointed',
+      'position.pointedAt > since',
+      'position.pointedAt > inUse.since',
+      [
+        'src/core/gtid/gtid-tracker.test.ts',
+        'the last replica of a running primary is pointed at another before its promotion: the primary is a',
+      ],
+    ],
+    [
       'crashed-primary-goes-on',
       'configured.seen.hasCommittedSinceStart === true && ',
       '',

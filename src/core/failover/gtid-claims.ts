@@ -23,9 +23,13 @@ export function isPromoted(seen: GtidSnapshot, before: KnownBefore, known: Claim
   return numberIn(seen.executed.applied, uuid) > (earlier?.applied.get(uuid) ?? 0n)
 }
 
-/** Whether the standbys have left the primary in use: none follows it, and one was pointed at `claim` since its promotion. */
+/**
+ * Whether the standbys have left the primary in use: none follows it, and one was pointed at `claim` since that primary's
+ * promotion. One that followed `claim` while it was still a replica is a cascading one, and proves nothing.
+ */
 export function isPointedAt(claim: Claim, inUse: Claim, nodes: readonly Node[]): boolean {
-  const isPointed = ({ position }: Node) => position.executed?.source === claim.timeline && position.pointedAt > inUse.since
+  const since = Math.max(inUse.since, claim.standbyUntil ?? inUse.since)
+  const isPointed = ({ position }: Node) => position.executed?.source === claim.timeline && position.pointedAt > since
   return standbysOf(nodes).some(isPointed) && !isFollowed(inUse, nodes)
 }
 

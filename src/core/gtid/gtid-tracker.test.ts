@@ -212,3 +212,19 @@ test('an in-doubt commit may be of a later primary while the former one runs, an
   dies('a')
   expect(mayBeLater()).toBe(false)
 })
+
+test.each([
+  ['before', 'a'],
+  ['after', 'b'],
+])('the last replica of a running primary is pointed at another %s its promotion: the primary is %s', (when, primary) => {
+  const { cluster, says } = servers()
+  says('a', { a: 5 })
+  says('c', { a: 5 }, 'a')
+  says('c', { a: 5 }, when === 'before' ? 'b' : 'a')
+  says('b', { a: 5 }, 'a')
+
+  says('b', { a: 5 })
+  says('a', { a: 6 })
+  says('c', { a: 5 }, 'b')
+  expect(cluster.primary?.id).toBe(primary)
+})

@@ -31,7 +31,7 @@ import { type PairPeer, PairWatch } from './pair-watch.ts'
 import { queryPositionRow } from './server-start.ts'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
-const REPLICATION_MS = 250
+export const REPLICATION_MS = 250
 const GROUP_MS = 10_000
 
 /** Another node of the cluster. */
