@@ -73,6 +73,14 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       ),
     ],
   ]),
+  ...mutantsOf('src/core/cluster/cluster.ts', [
+    [
+      'replay-of-unseen-timeline-counts',
+      'isNext && promotedAt',
+      'promotedAt',
+      ['src/core/cluster/cluster.test.ts', 'the end of replay counts only if no timeline lies between: timeline 3, unknown'],
+    ],
+  ]),
   ...mutantsOf('src/core/notices/failover-losses.ts', [
     [
       'fork-point-not-awaited',
@@ -82,17 +90,26 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'own-commit-forgotten',
-      ' || hasCommitted',
-      '',
+      '(hasCommitted &&',
+      '(false &&',
       [
         'test/engines/default-failover.long.test.ts',
         'on PostgreSQL the log says that it cannot verify a transaction after the last poll',
       ],
     ],
     [
+      'switchover-loses-nothing',
+      "!isReset && this.#cluster.verdict(timeline, offset) === 'preserved'",
+      '!isReset',
+      [
+        'test/engines/default-failover.long.test.ts',
+        'a switchover with GTIDs, on MariaDB is logged as a loss only if the new primary lacks a commit, despite an old gap in the GTID sets',
+      ],
+    ],
+    [
       'loss-not-logged',
-      "verdict !== 'unseen' || hasCommitted",
-      'false',
+      'if (isLogged)',
+      'if (false)',
       [
         'test/engines/default-failover.long.test.ts',
         "the proxy's log reports the lost commit of a client, whether or not a poll has seen it",

@@ -133,7 +133,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   #reportLosses(): void {
-    const losses = new FailoverLosses(this.cluster, this.executor.context.lostWriteDetector, message => this.warn(message))
+    const { lostWriteDetector } = this.executor.context
+    const losses = new FailoverLosses(this.cluster, this.#topology.monitor, lostWriteDetector, message => this.warn(message))
     this.#samples.onEnded = ended => void losses.compare(ended)
   }
 

@@ -1,4 +1,5 @@
 /** What a failover tells the operator and the callers of a process with default options, on each engine. */
+import { createConnection } from 'mysql2/promise'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.ts'
 import { engineOf } from '../../src/verify/engines/index.ts'
@@ -12,27 +13,33 @@ import { PATIENCE_MS } from '../support/patience.ts'
 const WRITE = 'INSERT INTO orders VALUES (1)'
 const READ = 'SELECT id FROM orders'
 
-function testFailovers(startServers: () => Promise<Cluster>, command: string): void {
-  async function start(pollIntervalMs = 500) {
-    const cluster = await startServers()
-    onTestFinished(() => cluster.close())
-    await cluster.query('primary', 'CREATE TABLE orders (id int)')
-    await cluster.caughtUp()
+async function withOrders(starting: Promise<Cluster>): Promise<Cluster> {
+  const cluster = await starting
+  onTestFinished(() => cluster.close())
+  await cluster.query('primary', 'CREATE TABLE orders (id int)')
+  await cluster.caughtUp()
+  return cluster
+}
 
-    const lines: string[] = []
-    const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
-    const options = {
-      nodes,
-      pool: {},
-      pollIntervalMs,
-      pollTimeoutMs: PATIENCE_MS,
-      idleAfterMs: 600_000,
-      logger: { warn: (line: string) => lines.push(line) },
-    }
-    const db = await engineOf(cluster.url('primary')).open(options)
-    onTestFinished(() => db.close())
-    return { cluster, db, lines, pool: promisePool(db) }
+/** Default `login`: the superuser. */
+async function open(cluster: Cluster, pollIntervalMs: number, login?: Pick<URL, 'username' | 'password'>) {
+  const lines: string[] = []
+  const nodes = cluster.nodes.map(name => ({ name, url: Object.assign(new URL(cluster.url(name)), login).href }))
+  const options = {
+    nodes,
+    pool: {},
+    pollIntervalMs,
+    pollTimeoutMs: PATIENCE_MS,
+    idleAfterMs: 600_000,
+    logger: { warn: (line: string) => lines.push(line) },
   }
+  const db = await engineOf(cluster.url('primary')).open(options)
+  onTestFinished(() => db.close())
+  return { cluster, db, lines, pool: promisePool(db) }
+}
+
+function testFailovers(startServers: () => Promise<Cluster>, command: string): void {
+  const start = async (pollIntervalMs = 500) => open(await withOrders(startServers()), pollIntervalMs)
 
   test('the log names the span of time of lost commits', async () => {
     const { cluster, db, lines, pool } = await start()
@@ -91,10 +98,7 @@ describeEachFlavor('with GTIDs', flavor =>
 )
 
 test("the proxy's log reports the lost commit of a client, whether or not a poll has seen it", async () => {
-  const cluster = await startCluster({ replicas: 1 })
-  onTestFinished(() => cluster.close())
-  await cluster.query('primary', 'CREATE TABLE orders (id int)')
-  await cluster.caughtUp()
+  const cluster = await withOrders(startCluster({ replicas: 1 }))
   const proxy = await proxyOf({ nodes: cluster.urls, idleAfterMs: 600_000 })
   const losses = listen('tidemark:failover-loss')
   const write = async () => (await clientOf(proxy.url)).query(WRITE)
@@ -107,4 +111,59 @@ test("the proxy's log reports the lost commit of a client, whether or not a poll
   await until(() => write().then(Boolean, () => false), 'the new primary takes writes')
   await until(() => losses.length > 0, 'the failover is reported')
   expect(proxy.log.filter(line => line.includes('Keep the disk of the old primary'))).toHaveLength(1)
+})
+
+test('a clean switchover raises no alert, although the user may not read the timeline history', async () => {
+  const cluster = await withOrders(startCluster({ replicas: 1 }))
+  await cluster.query('primary', "CREATE ROLE watcher LOGIN PASSWORD 'watcher' IN ROLE pg_monitor, pg_write_all_data")
+  await cluster.caughtUp()
+  await cluster.pause('replica-1')
+  await cluster.query('primary', WRITE)
+  const { pool } = await open(cluster, 600_000, { username: 'watcher', password: 'watcher' })
+  const losses = listen('tidemark:failover-loss')
+
+  await cluster.stop('primary')
+  await cluster.promote('replica-1')
+  await until(() => pool.query(WRITE).then(Boolean, () => false), 'the new primary takes writes')
+  await until(() => losses.length > 0, 'the failover is reported')
+  expect(losses).toMatchObject([{ verdict: 'unseen' }])
+})
+
+describeEachFlavor('a switchover with GTIDs', flavor => {
+  async function leaveGap(url: string): Promise<void> {
+    await using connection = await createConnection(url)
+    for (const sql of [`SET gtid_next = '${crypto.randomUUID()}:5'`, 'BEGIN', 'COMMIT']) await connection.query(sql)
+  }
+
+  test('is logged as a loss only if the new primary lacks a commit, despite an old gap in the GTID sets', async () => {
+    const cluster = await withOrders(startMysqlCluster({ flavor, replicas: 1 }))
+    const monitoring = flavor === 'mysql' ? 'REPLICATION CLIENT' : 'REPLICA MONITOR'
+    await cluster.query('primary', 'CREATE USER app')
+    await cluster.query('primary', `GRANT SELECT, INSERT, ${monitoring} ON *.* TO app`)
+    if (flavor === 'mysql') await leaveGap(cluster.url('primary'))
+    await cluster.caughtUp()
+    const { pool, lines } = await open(cluster, 600_000, { username: 'app', password: '' })
+    const losses = listen('tidemark:failover-loss')
+
+    async function switchTo(next: string): Promise<void> {
+      const reported = losses.length
+      await cluster.query(cluster.primary, 'SET GLOBAL read_only = ON')
+      await cluster.promote(next)
+      await until(() => pool.query(WRITE).then(Boolean, () => false), 'the new primary takes writes')
+      await until(() => losses.length > reported, 'the switchover is reported')
+    }
+
+    await pool.query(WRITE)
+    await cluster.caughtUp()
+    await switchTo('replica-1')
+    expect(losses).toMatchObject([{ verdict: 'unseen' }])
+    expect(lines.filter(line => line.includes('lost'))).toEqual([])
+
+    await cluster.follow('primary')
+    await cluster.caughtUp()
+    await cluster.pauseReceiver('primary')
+    await pool.query(WRITE)
+    await switchTo('primary')
+    expect(lines.filter(line => line.includes('lost'))).toHaveLength(1)
+  })
 })

@@ -934,3 +934,12 @@ test('answers of a node that has left change nothing, and it cannot become the p
   expect(cluster.primary).toBeUndefined()
   expect(primary.problem?.reason).toBe('was removed')
 })
+
+test.each([
+  [2, 'preserved'],
+  [3, 'unknown'],
+])('the end of replay counts only if no timeline lies between: timeline %i, %s', (epoch, verdict) => {
+  const cluster = clusterAt(100, 80)
+  promote(cluster, 'r1', answer('primary', 130, 10, { epoch, promotedAt: 120n }))
+  expect([80n, 120n, 121n].map(offset => cluster.verdict(T1, offset))).toEqual(['preserved', verdict, 'unknown'])
+})

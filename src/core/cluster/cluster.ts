@@ -496,12 +496,13 @@ export class Cluster extends ClusterPositions {
   }
 
   /** Makes this server the primary. */
-  #accept({ node, timeline: claimed, seen, before }: Claim): void {
+  #accept(claim: Claim): void {
+    const { node, timeline: claimed, seen } = claim
     const timeline = isGtidSnapshot(seen) ? this.numbering!.accept(node, seen) : claimed
     if (timeline !== this.timeline && !isGtidSnapshot(seen)) {
       this.log.clear()
       this.#timelineSince = seen.sentAt
-      this.ancestry = this.#ancestryOf(timeline, seen, before)
+      this.ancestry = this.#ancestryOf(claim)
     }
 
     const isNew = this.primary !== node || isLater(timeline, this.timeline)
@@ -516,15 +517,20 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Returns which older timelines the new primary's `timeline` descends from, as far as is known. This process
+   * Returns which older timelines the new primary's timeline descends from, as far as is known. This process
    * may have seen the server as a standby, without a restart since. Then its timeline includes everything that it had
    * applied as a standby.
+   *
+   * It may have followed another timeline after its last poll. But a promotion takes a greater ID than any that the server
+   * knows, so the very next ID rules that out. Then all that it has replayed belongs to the known timeline.
    */
-  #ancestryOf(timeline: string, seen: Observation, before: KnownBefore): Ancestry {
+  #ancestryOf({ timeline, timelineId, seen, before, promotedAt }: Claim): Ancestry {
     const known = this.ancestry
     const wasStandby = before.role === 'replica' && before.incarnation === seen.incarnation
     const witnessed = known !== undefined && wasStandby && before.timeline === known.timeline
     if (!witnessed || before.applied === undefined) return new Ancestry(timeline)
-    return known.continuedBy(timeline, before.applied)
+
+    const isNext = splitTimeline(known.timeline)?.timelineId === timelineId - 1
+    return known.continuedBy(timeline, isNext && promotedAt !== undefined ? promotedAt : before.applied)
   }
 }

@@ -58,9 +58,10 @@ export interface Claim {
   readonly standbyUntil: number | undefined
   /** The newest answer. */
   seen: Observation
-  /** The last `Observation.senders` and `Observation.startedAt`, which only some answers contain. */
+  /** The last `Observation.senders`, `startedAt` and `promotedAt`, which only some answers contain. */
   senders: Senders | undefined
   startedAt: number | undefined
+  promotedAt: bigint | undefined
   /** When the server gave its first answer after its last restart. Minus infinity: no restart was seen. */
   restartedAt: number
   /** Whether this server is a stray: somebody promoted it although the primary was still working. */

@@ -83,6 +83,7 @@ export class Claims {
       known.seen = seen
       known.senders = seen.senders ?? known.senders
       known.startedAt = seen.startedAt ?? known.startedAt
+      known.promotedAt = seen.promotedAt ?? known.promotedAt
       known.stored = decided
       known.decided = Math.max(known.decided, decided)
       return
@@ -97,6 +98,7 @@ export class Claims {
       seen,
       senders: seen.senders,
       startedAt: seen.startedAt,
+      promotedAt: seen.promotedAt,
       before,
       since: receivedAt,
       standbyUntil: before.role === 'replica' ? before.at : undefined,

@@ -50,6 +50,8 @@ export interface Observation {
    * promotion to the same `epoch` from a mere restart. Default: none, or not known.
    */
   readonly promotion?: string | undefined
+  /** @internal The offset up to which the node had replayed at that promotion. Default: not reported in this answer. */
+  readonly promotedAt?: bigint | undefined
   /** @internal When a primary has started, in seconds on its own clock. Default: not reported in this answer. */
   readonly startedAt?: number | undefined
   /** @internal Whether a server with GTIDs is known to have committed in this incarnation. Default false. */
