@@ -92,8 +92,8 @@ export interface DatabaseConfig {
   /**
    * Makes a `latest` read wait only for commits to the tables that it reads, so a lagging replica can still serve tables
    * that rarely change. Tidemark finds each commit's tables in the primary's WAL, which requires PostgreSQL 15 and a superuser's
-   * `tidemark grants --tables`. `true`: always. `false`: never. Default: while lag keeps reads on the primary and reading the WAL
-   * saves more than it costs, but not with commit wait.
+   * `tidemark grants`. `true`: always. `false`: never. Default: while lag keeps reads on the primary and reading the WAL saves more
+   * than it costs, but not with commit wait.
    */
   readonly latestByTable?: boolean | undefined
   /** The longest that a read waits for the token store, in milliseconds. Default 100. */

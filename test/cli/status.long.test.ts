@@ -248,7 +248,7 @@ describe('tidemark status', () => {
   })
 
   test('it names the tables whose commits a lagging replica lacks', async () => {
-    await cluster.query('primary', (await cli.run(['grants', '--tables', 'postgres'])).stdout)
+    await cluster.query('primary', (await cli.run(['grants', 'postgres'])).stdout)
     await cluster.query('primary', 'create table visits (n int); create table orders (n int); create table products (n int)')
     await cluster.caughtUp()
     await whilePaused(cluster, async () => {

@@ -18,13 +18,14 @@ ROLE is the role that Tidemark connects as: the application's role, or the user 
 Run the SQL on the primary, in each database that the application uses. Standbys get the privileges by replication.
 Run it as a superuser, or as an administrator who can create roles and schemas and grant pg_monitor.
 It is safe to run again, and a statement that fails changes nothing.
+The second statement lets a lagging replica serve the tables that have not changed. It installs pg_walinspect,
+which requires a superuser and PostgreSQL 15. Where that is not possible, it only gives a notice.
 It also creates the table tidemark_store.mark, which keeps the guarantee while a token store fails.
 Schema tools such as drizzle-kit and MikroORM need a filter first. docs/operation/objects.md has the filters,
 everything that Tidemark creates, and the SQL that removes it.
 
 Options:
-  --tables      Add a statement that lets a lagging replica serve the tables that have not changed. Requires a superuser
-                and PostgreSQL 15. It installs pg_walinspect, which only a superuser can restore from a dump.
+  --tables      Make the second statement fail instead of giving a notice
   --auth-query  Add a statement for the proxy's --auth-query. Requires a superuser.
   -h, --help    Show this help`
 
@@ -38,7 +39,7 @@ export const grantsCommand: Command = {
       throw new UsageError('Expected the roles that Tidemark connects as, such as app')
     if (roles.some(role => /^\w+:\/\//.test(role))) throw new UsageError(`Expected roles, such as app, and no URL. ${ON_MYSQL}`)
     terminal.print(grantsFor(roles))
-    if (values.tables) terminal.print(`\n${tableLogGrantsFor(roles)}`)
+    terminal.print(`\n${tableLogGrantsFor(roles, { isOptional: !values.tables })}`)
     if (values['auth-query']) terminal.print(`\n${authQueryGrantsFor(roles)}`)
     return EXIT.OK
   },

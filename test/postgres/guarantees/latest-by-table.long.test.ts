@@ -46,7 +46,7 @@ beforeAll(async () => {
   const settings = { max_prepared_transactions: '2', autovacuum: 'off', wal_writer_delay: '10s' }
   cluster = await startCluster({ replicas: 1, settings })
   outsider = await connect()
-  const printed = await printedBy('--tables', 'app')
+  const printed = await printedBy('app')
   // Twice, since that must do no harm.
   for (const sql of [SCHEMA, grantsFor(['stranger']), ...printed, ...printed]) {
     await outsider.query(sql)
@@ -354,6 +354,18 @@ describe('without the option', () => {
 })
 
 describe('the right', () => {
+  test('is left out with a notice where it cannot be given, unless --tables insists', async () => {
+    const stranger = await connect(urlOf('primary', 'stranger'))
+    onTestFinished(() => stranger.end())
+    const notices: unknown[] = []
+    stranger.on('notice', ({ message }) => notices.push(message))
+    const lastStatementOf = async (...args: string[]) => (await printedBy(...args)).at(-1)!
+
+    await stranger.query(await lastStatementOf('stranger'))
+    expect(notices).toContainEqual(expect.stringMatching(/permission denied.*a lagging replica serves fewer reads/))
+    await expect(stranger.query(await lastStatementOf('--tables', 'stranger'))).rejects.toMatchObject({ code: '42501' })
+  })
+
   test('shows no rows and no files', async () => {
     const app = await connect(urlOf('primary', 'app'))
     onTestFinished(() => app.end())

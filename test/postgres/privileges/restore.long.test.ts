@@ -6,8 +6,6 @@ import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { grantsCommand } from '../../../src/cli/grants/grants-command.ts'
-import type { Terminal } from '../../../src/cli/terminal.ts'
 import { grantsFor } from '../../../src/engines/postgres/server/grants/grants.ts'
 import { tableLogGrantsFor } from '../../../src/engines/postgres/server/grants/table-log-grants.ts'
 import { type Cluster, startCluster } from '../../../src/testing/index.ts'
@@ -82,10 +80,6 @@ test('a superuser restores everything', async () => {
 
 test('the owner restores it without owners and grants', async () => {
   const restore = PLAIN.replace('-d', '--no-owner --no-acl -d')
-  const byDefault: string[] = []
-  await grantsCommand.run(['app'], { print: (sql: string) => void byDefault.push(sql) } as Terminal)
-
-  expect(await restored(byDefault, restore, 'owner')).toEqual([{ body: 'kept', granted: false }])
   expect(await restored(BOTH, restore, 'owner', '--exclude-extension=pg_walinspect')).toEqual([{ body: 'kept', granted: false }])
 })
 

@@ -82,11 +82,17 @@ export function linesOf(records: string | null): string[][] {
   return records?.split('\n').map(line => line.split(' ')) ?? []
 }
 
+/** Undoes the whole statement. */
+const GIVE_UP = `EXCEPTION WHEN OTHERS THEN
+  RAISE NOTICE 'Tidemark cannot learn which tables each commit has changed (%). That takes a superuser, PostgreSQL 15 and pg_walinspect. Everything else works, but a lagging replica serves fewer reads, because each read needs the commits to all tables.', SQLERRM;
+`
+
 /**
  * Returns the SQL that makes the function, and lets `roles` call it. It is one statement, and can be run again without
- * harm. As in `grants.ts`, callers get their right as members of a second role.
+ * harm. As in `grants.ts`, callers get their right as members of a second role. With `isOptional`, a server that cannot
+ * provide the function gives a notice instead of an error.
  */
-export function tableLogGrantsFor(roles: readonly string[]): string {
+export function tableLogGrantsFor(roles: readonly string[], { isOptional = false } = {}): string {
   return `-- Lets a read wait only for commits to its own tables. It takes a superuser, and PostgreSQL 15 or newer.
 DO $grants$
 DECLARE
@@ -128,5 +134,5 @@ ${BODY} $body$ $create$, home);
     IF NOT has_function_privilege(caller, '${CHANGES}(pg_lsn)', 'EXECUTE') THEN EXECUTE format(allow, caller); END IF;
   END LOOP;
   PERFORM set_config('search_path', search_path, true);
-END $grants$;`
+${isOptional ? GIVE_UP : ''}END $grants$;`
 }
