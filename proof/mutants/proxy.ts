@@ -16,14 +16,6 @@ const pinned = (what: string) => routing(`a transaction ${what} stays on the pri
 const held = (what: string) => commitWait(`commit wait holds the answer to ${what}`)
 
 export const PROXY_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/proxy/client/state/transaction.ts', [
-    [
-      'first-read-precedes-begin',
-      'await primary.query(this.#begin + AFTER_READS)',
-      'primary.queryInBackground(this.#begin + AFTER_READS, STATUS.inTransaction)',
-      commitWait("commit wait a transaction's now() precedes its first read, however late the primary gets the BEGIN"),
-    ],
-  ]),
   ...mutantsOf('src/proxy/client/route/preparation.ts', [
     [
       'pooled-request-is-split',

@@ -236,17 +236,13 @@ describe('commit wait', () => {
     return answer
   }
 
-  test('a transaction that has only read ends without waiting for the primary, and the next rolls back as a whole', async () => {
+  test('transactions that only read do not wait for the primary, and a later one commits or rolls back as a whole', async () => {
     const [client, id] = [await RawClient.open(proxy.url), ++ids]
-    const beginAndRead = async () => {
-      for (const text of ['rollback', 'begin']) await client.query(text)
-      return client.read(READ)
-    }
-    await expect.poll(beginAndRead).toBe('3 from the replica')
+    await expect.poll(() => readInTransaction(client)).toBe('3 from the replica')
     const resume = stopSession(client)
 
-    expect(await client.query('commit')).toEqual(['C COMMIT', 'Z I'])
-    await client.value('begin')
+    for (let page = 0; page < 3; page++) expect(await readInTransaction(client)).toBe('3 from the replica')
+    for (const text of ['begin', READ]) await client.value(text)
     const written = client.query(add(id))
     resume()
 
@@ -255,18 +251,16 @@ describe('commit wait', () => {
     expect(await cluster.query('primary', look(id))).toEqual([{ count: '0' }])
   })
 
-  test("a transaction's now() precedes its first read, however late the primary gets the BEGIN", async () => {
+  test("a transaction's now() dates from its first read, and not from its first statement on the primary", async () => {
     const client = await RawClient.open(proxy.url)
     await expect.poll(() => readInTransaction(client)).toBe('3 from the replica')
-    const resume = stopSession(client)
+    const state = () => cluster.query('primary', 'select state from pg_stat_activity where pid = $1', [client.server.processId])
+    await expect.poll(state).toEqual([{ state: 'idle' }])
 
-    await client.value('begin')
-    const afterRead = client.value(READ).then(() => cluster.query('primary', 'select now()::text'))
-    // A read that does not wait would overtake these.
-    for (let round = 0; round < 5; round++) await cluster.query('primary', 'select')
-    resume()
+    for (const text of ['begin', READ]) await client.value(text)
+    await expect.poll(state).toEqual([{ state: 'idle in transaction' }])
+    const [later] = await cluster.query('primary', 'select now()::text')
 
-    const [later] = await afterRead
     expect(await client.value(`select now() < '${later!.now}'`)).toBe('t')
   })
 

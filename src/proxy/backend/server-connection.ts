@@ -119,6 +119,11 @@ export class ServerConnection implements SocketLease {
     return !this.isPooled && this.isQuiet && !this.expected.isOpen && this.server.socket.writable
   }
 
+  /** How many queries of {@link queryInBackground} have no answer yet. */
+  get backgroundQueryCount(): number {
+    return this.#background.queryCount
+  }
+
   /** Sends a Sync, if the server is idle and not pooled. */
   ping(): void {
     if (!this.takesBackgroundRequest) return

@@ -319,8 +319,8 @@ export class Router {
   /** Fixes the transaction's `now()` on the primary, and then has the read routed again. */
   #begin(request: Request, primary: ServerConnection): Routed {
     const resume = (error: unknown) => this.#afterWait(request, primary, error, () => request)
-    const endsInBackground = scopeOf(this.#client) === 'commit-wait'
-    return this.#client.transaction.start(primary, { endsInBackground }).then(resume, resume)
+    const waits = scopeOf(this.#client) !== 'commit-wait'
+    return this.#client.transaction.start(primary, { waits }).then(resume, resume)
   }
 
   /** Returns as {@link ReplicaRead.start} does. `names`: the settings that the request reads. */

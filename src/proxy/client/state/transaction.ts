@@ -11,8 +11,9 @@
  * **The rule.** The primary answers the BEGIN before the first read gets its fence (`start`), so the read sees every commit
  * that its guarantee covers at `now()`. Between statements, that transaction holds no snapshot.
  *
- * That holds with commit wait too, although the primary may be far away: nobody knows yet whether the transaction will use `now()`,
- * and nothing limits how late a BEGIN arrives. Only the COMMIT of a transaction that has only read is then not awaited.
+ * **With commit wait** a read must not wait for the primary, which may be far away, and it may miss a commit that is not yet
+ * acknowledged in any case. So the BEGIN is sent before the read but not awaited, nor is the COMMIT of a transaction that has only
+ * read. `now()` is then later than the first read by at most the time that the BEGIN travels, however long the client works.
  */
 
 import { Bookmark } from '../../../modes/bookmarks/bookmark.ts'
@@ -26,6 +27,8 @@ const FAIL = "select 'a statement of this transaction has failed before it reach
 /** A reload may have changed the default since the reads. After a snapshot, the server refuses another isolation level. */
 const AFTER_READS = ';set transaction isolation level read committed;select'
 const MAX_MODE_CHARACTERS = 200
+/** A client that is this far ahead of the primary waits for it. */
+const MAX_BACKGROUND_QUERIES = 1_000
 
 /**
  * - `primary`: the primary's status is the truth. There is no transaction, or it is pinned there.
@@ -42,8 +45,8 @@ export class Transaction {
   #hasRead = false
   /** Whether the primary has the BEGIN from {@link start}, and {@link handOver} is still to come. */
   #isStarted = false
-  /** Whether {@link endLocally} may end what {@link start} has begun, without waiting for the primary. */
-  #endsInBackground = false
+  /** Whether {@link start} has not waited for the primary. */
+  #isInBackground = false
   #begin = ''
   /** Those of the BEGIN, and then those of each SET TRANSACTION that belongs to it. The last of a kind holds. */
   #modes = ''
@@ -103,17 +106,20 @@ export class Transaction {
   }
 
   /** Gives the primary the BEGIN, before a read that replaces the unnamed portal. Rejects as {@link handOver} does. */
-  async start(primary: ServerConnection, { endsInBackground }: { readonly endsInBackground: boolean }): Promise<void> {
+  async start(primary: ServerConnection, { waits }: { readonly waits: boolean }): Promise<void> {
+    const text = this.#begin + AFTER_READS
     this.#portal = undefined
-    this.#endsInBackground = endsInBackground
-    await primary.query(this.#begin + AFTER_READS)
+    this.#isInBackground = !waits && primary.takesBackgroundRequest && primary.backgroundQueryCount < MAX_BACKGROUND_QUERIES
+
+    if (this.#isInBackground) primary.queryInBackground(text, STATUS.inTransaction)
+    else await primary.query(text)
     this.#isStarted = this.#hasRead = true
   }
 
   /** Ends the transaction, unless the client must wait for the primary to do so. Returns whether it has ended. */
   endLocally(primary: ServerConnection): boolean {
     if (primary.status !== STATUS.idle) {
-      const hasOnlyStart = this.#endsInBackground && this.hasNoWorkOn(primary)
+      const hasOnlyStart = this.#isInBackground && this.hasNoWorkOn(primary)
       if (!hasOnlyStart || !primary.takesBackgroundRequest) return false
       primary.queryInBackground('commit', STATUS.idle)
     }
@@ -156,6 +162,9 @@ export class Transaction {
   async handOver(primary: ServerConnection, request: Request): Promise<void> {
     const portal = this.#portal
     this.#portal = undefined
+    // If a BEGIN in the background has failed, the connection is closed before this is answered.
+    if (this.#isStarted && primary.backgroundQueryCount > 0) await primary.perform([WireStep.hidden(wire.SYNC)])
+
     if (this.phase === 'failed') {
       // One that the client can only roll back needs none of its modes.
       await primary.query(`${primary.status === STATUS.idle ? 'begin;' : ''}${FAIL}`).catch(error => {
