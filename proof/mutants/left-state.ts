@@ -6,6 +6,7 @@ const testIn = (suite: string) => (name: string) =>
 const ofOtherWork = testIn('outside requests and sessions')
 const ofCallers = testIn('of several callers')
 const LOCK_APART = ofOtherWork("a lock outlasts a job's tenant, which the next job does not get")
+const ofHidden = (name: string) => ofOtherWork(`a tenant that its statement does not show ${name}`)
 const ROLE_REFUSED = ofOtherWork('the statement after SET ROLE ann is refused')
 
 export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
@@ -13,6 +14,18 @@ export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
     ['tenant-continues-among-jobs', 'return isAbandoned || hasNewTenant', 'return isAbandoned', ROLE_REFUSED],
     ['lost-state-is-not-refused', '(lacks && !isExpected)', 'false', ROLE_REFUSED],
     ['lock-passes-tenant-on', "isFor: 'unlocks' }", "isFor: 'all' }", LOCK_APART],
+    [
+      'computed-tenant-reaches-next-job',
+      "this.#hidden === 'known' || !onPrimary.inTransaction",
+      "this.#hidden === 'known'",
+      ofHidden('of computed SQL does not reach the next job, while a setting and a lock continue'),
+    ],
+    [
+      'hidden-tenant-outlasts-transaction',
+      'if (this.#earlier?.mayHideTenant)',
+      'if (false)',
+      ofHidden('ends with its transaction, although a setting continues'),
+    ],
     [
       'abandoned-transaction-continues',
       'const isAbandoned = this.#isUsed &&',

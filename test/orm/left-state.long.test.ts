@@ -33,12 +33,19 @@ const SQL = {
     zone: "SELECT to_char(to_timestamp(43200), 'HH24') AS value",
     setZone: "SET TIME ZONE 'Etc/GMT-5'",
     resetZone: 'RESET timezone',
-    tenantTrigger: [
+    hiddenCode: [
       'CREATE TABLE visits (id int)',
       `CREATE FUNCTION note_tenant() RETURNS trigger LANGUAGE plpgsql
          AS $$ BEGIN PERFORM set_config('app.tenant', 'a', false); RETURN NEW; END $$`,
       'CREATE TRIGGER note_tenant BEFORE INSERT ON visits FOR EACH ROW EXECUTE FUNCTION note_tenant()',
+      'CREATE TABLE stamps (id int)',
+      `CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql SET search_path = public
+         AS $$ BEGIN UPDATE entries SET n = n WHERE false; RETURN NEW; END $$`,
+      'CREATE TRIGGER stamp BEFORE INSERT ON stamps FOR EACH ROW EXECUTE FUNCTION stamp()',
+      'CREATE FUNCTION run(command text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN EXECUTE command; END $$',
+      `CREATE PROCEDURE begin_job() LANGUAGE plpgsql AS $$ BEGIN PERFORM run('S' || 'ET app.tenant = a'); PERFORM pg_advisory_lock(7); END $$`,
     ],
+    computedTenant: "SELECT run('S' || 'ET app.tenant = a')",
     readOnly: 'BEGIN READ ONLY',
   },
   mysql: {
@@ -53,10 +60,18 @@ const SQL = {
     zone: "SELECT from_unixtime(43200, '%H') AS value",
     setZone: "SET time_zone = '+05:00'",
     resetZone: 'SET time_zone = DEFAULT',
-    tenantTrigger: [
+    hiddenCode: [
       'CREATE TABLE visits (id int)',
       "CREATE TRIGGER note_tenant BEFORE INSERT ON visits FOR EACH ROW SET @tenant = 'a'",
+      'CREATE TABLE stamps (id int)',
+      'CREATE TRIGGER stamp BEFORE INSERT ON stamps FOR EACH ROW SET NEW.id = NEW.id',
+      `CREATE PROCEDURE run()
+         BEGIN PREPARE given FROM 'SELECT "a" INTO @tenant'; EXECUTE given; DEALLOCATE PREPARE given; END`,
+      "CREATE PROCEDURE begin_job() BEGIN CALL run(); DO GET_LOCK('job', 0); END",
+      'CREATE USER clerk',
+      'GRANT SELECT, INSERT, CREATE TEMPORARY TABLES, REPLICATION CLIENT ON *.* TO clerk',
     ],
+    computedTenant: 'CALL run()',
     readOnly: 'START TRANSACTION READ ONLY',
   },
 }
@@ -157,28 +172,7 @@ function testOtherWork(servers: Servers): void {
     expect([Number(await send(texts.unlock)), await locks()]).toEqual([1, 0])
   })
 
-  test("a trigger's tenant does not reach the next job, while a setting or a lock continues", async () => {
-    for (const text of texts.tenantTrigger) await servers.cluster.query('primary', text)
-    const { send } = open(servers)
-    const visit = 'INSERT INTO visits VALUES (1)'
-    expect(await send(visit, texts.tenant)).toBe('a')
-
-    await send(texts.setZone)
-    await send(visit)
-    expect([await send(texts.tenant), await send(texts.zone)]).toEqual([null, '17'])
-    await send(texts.resetZone)
-
-    // Until Tidemark has read the catalog, it cannot tell this table from others.
-    await until(async () => {
-      await send(texts.lock)
-      await send(visit)
-      const tenant = await send(texts.tenant)
-      expect(await locks()).toBe(1)
-      await send(texts.unlock)
-      return tenant === null
-    }, 'the lock stays on a connection of its own')
-    await expect.poll(locks).toBe(0)
-  })
+  describe('a tenant that its statement does not show', () => testHiddenTenants(servers))
 
   test("other state ends with a job's tenant, and the next statement is refused", async () => {
     const { send } = open(servers)
@@ -321,6 +315,90 @@ function testOtherWork(servers: Servers): void {
     await servers.cluster.query('primary', isPostgres ? `SELECT pg_terminate_backend(${id})` : `KILL ${id}`)
     await expect.poll(locks).toBe(0)
     await expect(send('SELECT 1')).rejects.toThrow()
+  })
+}
+
+function testHiddenTenants(servers: Servers): void {
+  const texts = SQL[servers.engine]
+  const locks = async () => Number((await servers.cluster.query('primary', texts.locks))[0]!.value)
+  const visit = 'INSERT INTO visits VALUES (1)'
+  const withoutTriggers = () => ({ replicas: [], primary: { config: { ...servers.login(), user: 'clerk', password: '' } } })
+  const cases: [name: string, text: string, options: () => object][] = [
+    ['a trigger', visit, () => ({})],
+    ['a trigger, with one server', visit, () => ({ replicas: [] })],
+    ['computed SQL', texts.computedTenant, () => ({})],
+  ]
+  if (servers.engine === 'mysql') cases.push(['a trigger that the user cannot see', visit, withoutTriggers])
+
+  describe.for(cases)('of %s', ([, text, options]) => {
+    test('does not reach the next job, while a setting and a lock continue', async () => {
+      const { send } = open(servers, options())
+      for (const each of [texts.setZone, texts.lock, text]) await send(each)
+
+      expect([await send(texts.tenant), await send(texts.zone), await locks()]).toEqual([null, '17', 1])
+      expect([Number(await send(texts.unlock)), await locks()]).toEqual([1, 0])
+    })
+
+    test('ends a temporary table, and the next statement is refused', async () => {
+      const { send } = open(servers, options())
+      for (const each of ['CREATE TEMPORARY TABLE scratch (n int)', text]) await send(each)
+
+      await expect(send(texts.tenant)).rejects.toMatchObject(REFUSAL)
+      expect(await send(text, texts.tenant)).toBe('a')
+    })
+  })
+
+  test('of a procedure that then takes a lock gets the next statement refused', async () => {
+    const { send } = open(servers)
+    await send('CALL begin_job()')
+
+    await expect(send(texts.tenant)).rejects.toMatchObject(REFUSAL)
+    await expect.poll(locks).toBe(0)
+  })
+
+  test('ends with its transaction, although a setting continues', async () => {
+    const { send } = open(servers)
+    for (const text of [texts.setZone, 'BEGIN', texts.computedTenant, 'COMMIT']) await send(text)
+
+    expect([await send(texts.tenant), await send(texts.zone)]).toEqual([null, '17'])
+  })
+
+  test('of a trigger ends an open transaction, and the next statement is refused', async () => {
+    const { send } = open(servers, servers.engine === 'mysql' ? withoutTriggers() : {})
+
+    // A transaction waits only briefly for PostgreSQL's catalog.
+    await until(async () => {
+      for (const text of ['BEGIN', visit]) await send(text)
+      const [outcome] = await Promise.allSettled([send(texts.tenant)])
+      await send('ROLLBACK')
+      return outcome.status === 'rejected' && outcome.reason.code === REFUSAL.code
+    }, 'the statement is refused')
+  })
+
+  test('is not assumed of a transaction whose trigger sets nothing', async () => {
+    const { send } = open(servers, servers.engine === 'mysql' ? withoutTriggers() : { waitForCatalog: true })
+    const id = newId()
+    for (const text of ['BEGIN', `INSERT INTO stamps VALUES (${id})`, `INSERT INTO stamps VALUES (${id})`, 'COMMIT'])
+      await send(text)
+
+    expect(await servers.cluster.query('primary', `SELECT id FROM stamps WHERE id = ${id}`)).toHaveLength(2)
+  })
+
+  test('does not end a lock with the idle time while a client is checked out', async () => {
+    const pool = servers.engine === 'postgres' ? { idleTimeoutMillis: 50 } : { maxIdle: 1, idleTimeout: 50 }
+    const { db, send } = open(servers, { pool })
+
+    await kyselyOn(servers, db.pool)
+      .connection()
+      .execute(async () => {
+        // The idle time may end the lock before the second statement continues it.
+        await until(async () => {
+          for (const text of [texts.lock, texts.computedTenant]) await send(text)
+          await sleep(300)
+          return (await locks()) === 1
+        }, 'the lock stays')
+      })
+    await expect.poll(locks).toBe(0)
   })
 }
 
@@ -493,5 +571,5 @@ describeEachEngine(
     describe('outside requests and sessions', () => testOtherWork(servers))
     describe('of several callers', () => testCallers(servers))
   },
-  engine => SCRIPT_SCHEMA[engine],
+  engine => [...SCRIPT_SCHEMA[engine], ...SQL[engine].hiddenCode],
 )

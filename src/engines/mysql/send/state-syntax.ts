@@ -1,4 +1,5 @@
 /** How MySQL spells the statements that make and end connection state: see `sql/state/state-reader.ts`. */
+import type { ResultSetHeader } from 'mysql2'
 import {
   CHARACTER_SET,
   type Changes,
@@ -44,7 +45,7 @@ const COMMANDS: readonly (readonly [RegExp, Changes])[] = [
 /** `onPrimary` lends a connection of Tidemark's own. On the caller's, the lookup would change `ROW_COUNT()` and the warnings. */
 export function stateSyntax(
   onPrimary: (work: (query: RunQuery) => Promise<Routine[]>) => Promise<Routine[]> | undefined,
-  code: Pick<CodeWatch, 'reachesCode' | 'namesCode'>,
+  code: Pick<CodeWatch, 'reachesCode'>,
 ): StateSyntax<MysqlTypes> {
   return {
     isTransactional: false,
@@ -57,10 +58,12 @@ export function stateSyntax(
       if (!statement.callsCode || statement.changesCatalog || statement.leavesState) return false
       return isAnywhere || statement.kind === 'read' || /^\s*(?:call|do)\b/i.test(text)
     },
-    reachesHiddenState({ statement }) {
-      if (code.reachesCode(statement) === false) return 'none'
-      return code.namesCode(statement) ? 'known' : 'possible'
-    },
+    reachesHiddenState: ({ statement }) => (code.reachesCode(statement) === false ? 'none' : 'possible'),
+    // The server also reports a routine's temporary tables and prepared statements, which are no tenant.
+    showsHiddenState: ({ statement }, [header]) =>
+      !statement.callsCode &&
+      !statement.leavesState &&
+      Boolean((header as ResultSetHeader | undefined)?.stateChanges?.trackStateChange),
     routinesNamed: async names => (await onPrimary(query => routinesNamed(names, query))) ?? [],
   }
 }

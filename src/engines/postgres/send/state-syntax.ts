@@ -71,9 +71,12 @@ export const STATE_SYNTAX: StateSyntax<PostgresTypes> = {
     return isAnywhere || (statement.kind === 'read' && (statement.relations.length === 0 || !isPending))
   },
 
-  reachesHiddenState({ statement, leaves, isPending }: Classified): HiddenState {
-    if (leaves === 'nothing' || !statement.hasNames || statement.relations.length + statement.targets.length === 0) return 'none'
-    return isPending ? 'possible' : 'known'
+  reachesHiddenState({ statement, leaves }: Classified): HiddenState {
+    if (!statement.hasNames) return 'possible'
+
+    const usesRows = statement.relations.length + statement.targets.length > 0
+    if (leaves === 'nothing' || (statement.leavesState && !usesRows)) return 'none'
+    return leaves === 'settings' && usesRows ? 'known' : 'possible'
   },
 
   /** On the caller's own connection, because another one may have to wait for it. */

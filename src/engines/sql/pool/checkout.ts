@@ -412,7 +412,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
     this.#letGo()
     if (connection?.onPrimary === false) void connection.leave()
-    else if (left.state.connection === undefined) connection?.release(false)
     else connection?.pin()
     this.statements.left.keep(left.caller, left.state)
     return true

@@ -2,6 +2,7 @@
  * Runs the statements of a client whose connection state may come from its caller's last client, or pass to the next one.
  * `../state/checkout-state.ts` decides which state does.
  */
+import { untilAborted } from '../../../core/time/until-aborted.ts'
 import { NO_OPTIONS, type StatementOptions } from '../options/query-options.ts'
 import type { Repeated } from '../state/left-states.ts'
 import type { Input, SqlTypes, Values } from '../statement/sql-types.ts'
@@ -15,7 +16,7 @@ export function runWithLeftState<T extends SqlTypes>(
   options: StatementOptions,
 ): Running<T> {
   const run = () => runAndNote(client, input, values, options)
-  return takeOver(client)?.then(run) ?? run()
+  return prepare(client, client.statements.textOf(input), options.signal)?.then(run) ?? run()
 }
 
 /** As {@link runWithLeftState}, for a cursor or a stream. `run` resolves to the error that the application gets, if any. */
@@ -25,8 +26,8 @@ export async function streamWithLeftState<T extends SqlTypes>(
   run: () => Promise<unknown>,
 ): Promise<unknown> {
   const { own } = client
-  const takingOver = takeOver(client)
-  if (takingOver !== undefined) await takingOver
+  const preparing = prepare(client, text)
+  if (preparing !== undefined) await preparing
 
   const change = own.isSettled ? undefined : own.before(text, undefined, client.inTransaction)
   const error = await run()
@@ -57,6 +58,19 @@ function runAndNote<T extends SqlTypes>(
     const lookingUp = own.after({ text, values }, change, done.result, client.heldConnection?.lease)
     return lookingUp?.then(() => done) ?? done
   })
+}
+
+/** Returns a promise if the statement must wait, for its caller's state or for the catalog. */
+function prepare<T extends SqlTypes>(
+  client: Client<T>,
+  text: string | undefined,
+  signal?: AbortSignal,
+): Promise<unknown> | undefined {
+  const waitForCatalog = () => {
+    const judged = client.own.whenJudged(text, client.inTransaction)
+    return judged && client.queue.waitFor(wait => untilAborted(judged, signal ?? wait))
+  }
+  return takeOver(client)?.then(waitForCatalog) ?? waitForCatalog()
 }
 
 /** Takes over all state that the caller has left. Returns a promise if statements must make a part of it again. */

@@ -3,6 +3,10 @@ export class OpenWork {
   #count = 0
   #onNone: (() => void) | undefined
 
+  get isEmpty(): boolean {
+    return this.#count === 0
+  }
+
   /** Counts one more until the returned function is called. Calling that again has no effect. */
   begin(): () => void {
     let isOpen = true

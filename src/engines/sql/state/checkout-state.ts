@@ -7,12 +7,14 @@
  *   checkouts are known to set a tenant in this way and then use it, the state is dropped. Otherwise it counts as lost.
  * - A reset removes everything. So if a tenant must go, the state that the checkout has continued is lost too. Only a lock can stay,
  *   on a connection that runs nothing but unlocks from then on.
- * - A trigger or a view may set a tenant, too. Most do not, so continued settings are then made again after the reset.
+ * - A trigger, a view or computed SQL may set a tenant, too (`hidden-state.ts`). Most do not, so continued settings are made again after
+ *   the reset. An open transaction cannot be, so its reset waits for its end, unless the code is known to make a setting.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import { asOfNow, type Caller } from './callers.ts'
+import { hiddenStateOf, waitForCatalog } from './hidden-state.ts'
 import type { Left, LeftConnection, Loss, Repeated } from './left-states.ts'
 import {
   COLLATION,
@@ -25,8 +27,9 @@ import {
   mayRelyOn,
   NEXT_TRANSACTION,
   TRANSACTION,
+  UNKNOWN_TENANT,
 } from './names.ts'
-import { hiddenStateOf, lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.ts'
+import { lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.ts'
 import type { HiddenState } from './state-reader.ts'
 
 /** Nothing else would end {@link COLLATION}, and a worker that begins with a migration would never read from a replica. */
@@ -36,6 +39,9 @@ const NO_STATEMENTS: readonly Repeated[] = []
 const LOST =
   'an earlier statement has left a role, a setting, a lock or a transaction on a connection that was released and has been reset since, ' +
   'so this statement would run without it. Send statements that belong together on one checked-out connection'
+
+/** Such a statement's state has a name, so it is not hidden. */
+const isAboutState = ({ isOnly, writes, computes }: StateChange): boolean => isOnly && !writes && !computes
 
 /** What a checkout has at its release. */
 export interface Released {
@@ -59,7 +65,9 @@ export class CheckoutState<T extends SqlTypes> {
   #repeated: readonly Repeated[] | undefined
   #locks: readonly Repeated[] = NO_STATEMENTS
   #settings: readonly Repeated[] | undefined = NO_STATEMENTS
+  /** What the statements so far may have left unseen, with and without the last one. */
   #hidden: HiddenState = 'none'
+  #hiddenBefore: HiddenState = 'none'
   #isUsed = false
 
   /** Like a plain pool, this chooses the connection at the checkout, so a client that is out already gets no later state. */
@@ -75,6 +83,7 @@ export class CheckoutState<T extends SqlTypes> {
     this.#repeated = this.#earlier?.repeated
     this.#locks = this.#earlier?.locks ?? NO_STATEMENTS
     if (this.#earlier !== undefined) this.#settings = this.#earlier.settings
+    if (this.#earlier?.mayHideTenant) this.#hidden = 'possible'
   }
 
   /** Whether nothing that the checkout does can stay with its caller any more. */
@@ -98,6 +107,18 @@ export class CheckoutState<T extends SqlTypes> {
     return this.#earlier?.repeated.length ? this.#earlier.repeated : undefined
   }
 
+  /** Call it before {@link before}. Returns a promise if the catalog may yet spare the continued state a reset. It never rejects. */
+  whenJudged(text: string | undefined, inTransaction: boolean): Promise<unknown> | undefined {
+    if (!this.#isAmongJobs || text === undefined || this.#hidden !== 'none') return undefined
+
+    const statements = this.#statements
+    const outlastsReset = this.#names === undefined || this.#settingsFor(this.#names) !== undefined
+    if (outlastsReset || hiddenStateOf(statements, text) !== 'possible') return undefined
+    return isAboutState(stateChangeOf(statements, text, undefined, true))
+      ? undefined
+      : waitForCatalog(statements, text, inTransaction)
+  }
+
   /** Call it before each statement, and pass a result to {@link after}. Throws if the statement would lack lost state. */
   before(text: string | undefined, values: unknown, inTransaction: boolean): StateChange | undefined {
     const isContinued = this.#earlier !== undefined
@@ -107,7 +128,8 @@ export class CheckoutState<T extends SqlTypes> {
     const change = mayComeBack ? { ...found, ends: found.ends.filter(end => includes(end, LOCK)) } : found
     if (this.#loss !== undefined) this.#refuseIfLost(this.#loss, change, text)
 
-    if (isContinued && this.#caller?.continues === 'except-tenant') this.#noteHidden(text)
+    this.#hiddenBefore = this.#hidden
+    if (this.#isAmongJobs && this.#hidden !== 'known' && !isAboutState(change)) this.#noteHidden(text)
     if (inTransaction && found.makes.concat(found.ends).some(isRepeatable)) this.#settings = undefined
 
     // A lookup is not worth a query in each transaction that begins with a call.
@@ -168,11 +190,9 @@ export class CheckoutState<T extends SqlTypes> {
     if (names.size === 0) return undefined
     if (this.#mustReset(caller, own, connection)) return this.#afterReset(caller, names, own, connection)
 
-    if (earlier !== undefined && this.#hidden !== 'none' && onPrimary?.inTransaction === false) {
-      const settings = names.keys().every(isRepeatable) ? this.#settings : undefined
-      if (settings !== undefined) return { ...earlier, names, connection: undefined, repeated: settings, settings, wasUsed: true }
-      if (this.#hidden === 'known') return this.#afterReset(caller, names, own, connection)
-    }
+    const mayHideTenant = this.#hidden !== 'none' && onPrimary !== undefined
+    const isResetDue = mayHideTenant && (this.#hidden === 'known' || !onPrimary.inTransaction)
+    if (earlier !== undefined && isResetDue) return this.#afterHiddenState(caller, earlier, names, own, onPrimary)
 
     const now = this.#statements.executor.clock.now()
     const madeAt = earlier === undefined || own.length > 0 ? now : earlier.madeAt
@@ -181,12 +201,59 @@ export class CheckoutState<T extends SqlTypes> {
     const repeated = onPrimary ? unsent.map(text => ({ text, values: undefined })) : (this.#repeated ?? [])
     const isFor = own.some(isOfTenant) ? 'session' : (earlier?.isFor ?? 'all')
     const wasUsed = this.#isUsed || earlier?.wasUsed === true
-    return { names, connection: onPrimary, repeated, settings: this.#settings, locks: this.#locks, madeAt, wasUsed, isFor }
+    return {
+      names,
+      connection: onPrimary,
+      repeated,
+      settings: this.#settings,
+      locks: this.#locks,
+      madeAt,
+      wasUsed,
+      mayHideTenant,
+      isFor,
+    }
+  }
+
+  /** Whether the checkout continues state, and the next one may be another tenant's job. */
+  get #isAmongJobs(): boolean {
+    return this.#earlier !== undefined && this.#caller?.continues === 'except-tenant'
+  }
+
+  /** The statements that make all of this state again. `undefined`: there are none. */
+  #settingsFor(names: ReadonlyMap<string, number>): readonly Repeated[] | undefined {
+    return names.keys().every(isRepeatable) ? this.#settings : undefined
+  }
+
+  /** As {@link #afterReset}, but the settings are made again if nothing else would be lost. */
+  #afterHiddenState(
+    caller: Caller,
+    earlier: Left,
+    names: Map<string, number>,
+    own: readonly string[],
+    connection: LeftConnection,
+  ): Left | undefined {
+    const [locks, others] = [new Map(names), new Map(names)]
+    others.delete(LOCK)
+    const settings = others.size > 0 ? this.#settingsFor(others) : undefined
+    if (settings === undefined) return this.#afterReset(caller, names, own, connection)
+
+    for (const name of others.keys()) locks.delete(name)
+    const again = { names: others, connection: undefined, repeated: settings, settings, locks: NO_STATEMENTS }
+    this.#statements.left.keep(caller, { ...earlier, ...again, wasUsed: true, mayHideTenant: false })
+    return this.#afterReset(caller, locks, own, connection)
   }
 
   #noteHidden(text: string | undefined): void {
-    const hidden = this.#hidden === 'known' ? 'known' : hiddenStateOf(this.#statements, text)
+    const hidden = hiddenStateOf(this.#statements, text)
     if (hidden !== 'none') this.#hidden = hidden
+  }
+
+  /** Corrects {@link #noteHidden} by the statement's answer, and by the routines that have been looked up since. */
+  #reviseHidden({ text }: Repeated, change: StateChange, result: T['result'] | undefined): void {
+    const statements = this.#statements
+    const { syntax } = statements.stateReader
+    if (isAboutState(change)) this.#hidden = this.#hiddenBefore
+    else if (result !== undefined && syntax.showsHiddenState?.(statements.classify(text), result)) this.#hidden = 'known'
   }
 
   #noteSettings(sent: Repeated, { makes, ends, isOnly, writes }: StateChange): void {
@@ -224,6 +291,7 @@ export class CheckoutState<T extends SqlTypes> {
   }
 
   #apply(sent: Repeated, change: StateChange, result: T['result'] | undefined): void {
+    if (this.#hidden !== 'none') this.#reviseHidden(sent, change, result)
     this.#names ??= new Map()
     const names = this.#names
     const heldLocks = names.get(LOCK) ?? 0
@@ -236,6 +304,8 @@ export class CheckoutState<T extends SqlTypes> {
     for (const name of makes) names.set(name, 1)
     if (makes.includes(TRANSACTION)) names.delete(NEXT_TRANSACTION)
     this.#noteOwn(makes)
+    const isFirstJob = this.#earlier === undefined && this.#caller?.continues === 'except-tenant'
+    if (isFirstJob && change.isOnly && change.computes && makes.length > 0) this.#noteOwn([UNKNOWN_TENANT])
     if (locks > 0) names.set(LOCK, locks)
     else names.delete(LOCK)
     this.#noteSettings(sent, change)

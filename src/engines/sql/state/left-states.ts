@@ -58,6 +58,8 @@ export interface Left {
   readonly madeAt: number
   /** Whether a statement has run with the state. */
   readonly wasUsed: boolean
+  /** Whether a statement of its open transaction may have set a tenant unseen: see `hidden-state.ts`. */
+  readonly mayHideTenant: boolean
   /** `unlocks`: the connection has a lock, but also a tenant that no other statement may get. `session`: it has this session's tenant. */
   readonly isFor: 'all' | 'session' | 'unlocks'
 }
@@ -84,10 +86,15 @@ export class LeftStates {
   readonly #used = new RecentMap<string, true>(MAX_USED_NAMES)
   readonly #clock: Clock
   readonly #log: OperatorLog
+  readonly #isBusy: () => boolean
+  /** The last time at which a checkout was seen. */
+  #busyAt = Number.NEGATIVE_INFINITY
   #sweep: { readonly timer: Timer; readonly delayMs: number } | undefined
   #isClosed = false
 
-  constructor(clock: Clock, log: OperatorLog) {
+  /** `isBusy`: whether any client is checked out. */
+  constructor(clock: Clock, log: OperatorLog, isBusy: () => boolean) {
+    this.#isBusy = isBusy
     this.#clock = clock
     this.#log = log
   }
@@ -100,6 +107,7 @@ export class LeftStates {
   /** Removes and returns the state that the caller has left last. */
   take(caller: Caller, forUnlock: boolean): Left | undefined {
     const entry = this.#entriesOf(caller).findLast(({ left }) => left !== undefined && (left.isFor === 'unlocks') === forUnlock)
+    this.#busyAt = this.#clock.now()
     if (entry === undefined) return undefined
 
     if (entry.left?.connection?.isClosed) {
@@ -188,8 +196,13 @@ export class LeftStates {
     return this.#byCaller.get(key)?.filter(entry => entry.caller.pool === pool && !isOfOtherSession(entry)) ?? []
   }
 
-  #isIdle({ since }: Entry): boolean {
-    return this.#clock.now() - since >= this.idleMs
+  /** The work that a lock guards runs on other connections if its own runs nothing but unlocks. */
+  #isIdle({ since, left }: Entry): boolean {
+    const now = this.#clock.now()
+    if (left?.isFor !== 'unlocks') return now - since >= this.idleMs
+
+    if (this.#isBusy()) this.#busyAt = now
+    return now - Math.max(since, this.#busyAt) >= this.idleMs
   }
 
   /** The COMMIT of a transaction that was rolled back would succeed, so it must be refused. */

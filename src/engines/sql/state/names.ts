@@ -8,6 +8,9 @@ export const LOCK = 'lock:named'
 /** MySQL's `SET NAMES` with the driver's character set, which changes only the collation of literals. Schema tools never undo it. */
 export const COLLATION = 'collation:connection'
 
+/** What code that cannot be read may have set. */
+export const UNKNOWN_TENANT = 'tenant:unknown'
+
 /** A MySQL variable that a procedure has left beside its rows, such as their total. Most callers want only the rows. */
 export const asResult = (name: string): string => name.replace(/^tenant:(?=@)/, 'result:')
 

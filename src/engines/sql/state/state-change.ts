@@ -7,7 +7,7 @@ import { touchesNoData } from '../statement/data-access.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
 import type { LeftStates } from './left-states.ts'
 import { type Changes, endsWithTransaction, LOCK, making, NO_CHANGES, TRANSACTION } from './names.ts'
-import type { CallChanges, HiddenState, StateReader } from './state-reader.ts'
+import type { CallChanges, StateReader } from './state-reader.ts'
 
 export type StateFacts = Pick<SqlStatement, 'transactionAfter' | 'onlyLeavesState'>
 
@@ -19,6 +19,7 @@ export interface StateHost<T extends SqlTypes> {
   classify(text: string | undefined): T['classified']
   stateFactsOf(classified: T['classified'], text: string | undefined): StateFacts
   rowsOf(result: T['result']): readonly object[]
+  lookUpCode(text: string): Promise<void>
 }
 
 export interface StateChange extends CallChanges {
@@ -66,14 +67,6 @@ export function mayLeaveState<T extends SqlTypes>(
 
   const { isOnly, makes, unknown } = stateChangeOf(statements, text, undefined, false, classified)
   return unknown.length > 0 || (isOnly && !makes.every(endsWithTransaction))
-}
-
-/** Whether the statement may leave state through a trigger or a view. */
-export function hiddenStateOf<T extends SqlTypes>(statements: StateHost<T>, text: string | undefined): HiddenState {
-  const classified = statements.classify(text)
-  const { kind, changesCatalog } = classified.statement
-  const usesRows = (kind === 'read' || kind === 'write') && !changesCatalog
-  return usesRows ? statements.stateReader.syntax.reachesHiddenState(classified) : 'none'
 }
 
 function changesOf<T extends SqlTypes>(

@@ -14,7 +14,7 @@
 import { RecentMap } from '../../../core/support/recent-map.ts'
 import type { Clock } from '../../../core/time/clock.ts'
 import type { SqlTypes } from '../statement/sql-types.ts'
-import { asResult, type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES } from './names.ts'
+import { asResult, type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES, UNKNOWN_TENANT } from './names.ts'
 
 export interface Routine {
   /** In lower case. */
@@ -23,7 +23,7 @@ export interface Routine {
   readonly body: string | null
 }
 
-/** `possible`: the catalog has not told yet, or does not show all code to this user. */
+/** `known`: the catalog or the server has shown that code makes a setting. `possible`: nothing has shown that it makes none. */
 export type HiddenState = 'known' | 'possible' | 'none'
 
 /** What differs between the engines. */
@@ -40,8 +40,10 @@ export interface StateSyntax<T extends SqlTypes> {
   returnsRows?(statement: string): boolean
   /** Whether the text may call a routine that leaves state. `isAnywhere`: also in a statement that has another purpose. */
   callsRoutine(text: string, classified: T['classified'], isAnywhere: boolean): boolean
-  /** Whether a read or a write reaches code that its text does not name, such as a trigger, and that may leave state. */
+  /** Whether a read, a write or a call reaches code that may leave state, such as a trigger. */
   reachesHiddenState(classified: T['classified']): HiddenState
+  /** Whether the server's answer shows that such code has left state, if the engine reports that. */
+  showsHiddenState?(classified: T['classified'], result: T['result']): boolean
   /** The routines with these names, in every schema. `lease` has just called them. */
   routinesNamed(names: readonly string[], lease: T['lease']): Promise<readonly Routine[]>
   /** The settings that only a parser can name, such as those whose name is a parameter. `undefined`: the text was not parsed. */
@@ -55,6 +57,8 @@ export interface CallChanges extends Changes {
   readonly unknown: readonly string[]
   /** Whether it writes before it leaves that state, and so needs all earlier state. Default false. */
   readonly writes?: boolean
+  /** Whether it runs SQL that its body does not show. Default false. */
+  readonly computes?: boolean
 }
 
 interface Step {
@@ -64,6 +68,7 @@ interface Step {
   readonly queries: boolean
   readonly returnsRows: boolean
   readonly writes: boolean
+  readonly computes: boolean
 }
 
 interface Summary extends Changes {
@@ -71,6 +76,7 @@ interface Summary extends Changes {
   readonly queries: boolean
   readonly returnsRows: boolean
   readonly writes: boolean
+  readonly computes: boolean
 }
 
 /** Another process may replace a routine. DDL of this process takes effect at once. */
@@ -79,17 +85,19 @@ const MAX_ROUTINES = 2_000
 const MAX_DEPTH = 4
 /** Stands for a body that cannot be read, and so may set a tenant. */
 const UNREADABLE: Step = {
-  changes: making('tenant:unknown'),
+  changes: making(UNKNOWN_TENANT),
   calls: [],
   reads: [],
   queries: true,
   returnsRows: false,
   writes: true,
+  computes: true,
 }
 
 const KEPT_IN_STRING = /^'(?:[\w.-]*(?='$)|(?:re)?set (?:\w+ )?[\w.]+)/
 const CALL = /(?:"([^"]+)"|`([^`]+)`|\b(\w+))\s*\(|\bcall\s+(?:\w+\.)?(\w+)/g
 const QUERIES = /\b(?:select|from|execute)\b/
+const COMPUTES = /\bexecute\b/
 const WRITES =
   /\b(?:insert|(?<!for )update|delete|merge|replace\s+into|truncate|alter|grant|revoke|refresh|analyze|copy|create\s+(?!or\b|temp|global|local)\w+)\b/
 /** The body of a new routine does not run. */
@@ -119,7 +127,7 @@ export class StateReader<T extends SqlTypes> {
   /** What the text does together with the routines that it calls, as far as those are known. */
   changesByCalls(text: string): CallChanges {
     const unknown = new Set<string>()
-    const { makes, ends, unused, returnsRows, writes } = this.#summaryOf(this.#stepsOf(text, true), [], unknown)
+    const { makes, ends, unused, returnsRows, writes, computes } = this.#summaryOf(this.#stepsOf(text, true), [], unknown)
     // The patterns cannot tell whether a dropped table is a temporary one.
     const onlyEnds = makes.length === 0 && ends.length > 0 && !ends.some(name => name.startsWith('temporary:'))
     const isForCaller = (name: string) => !endsWithTransaction(name) && !(writes && name.startsWith('tenant:@'))
@@ -129,6 +137,7 @@ export class StateReader<T extends SqlTypes> {
       isOnly: (unused.some(isForCaller) || (onlyEnds && !writes)) && !DEFINES_ROUTINE.test(text),
       unknown: [...unknown],
       writes,
+      computes,
     }
   }
 
@@ -172,7 +181,8 @@ export class StateReader<T extends SqlTypes> {
       const carries = isInRoutine && new Set(variables).size < variables.length && ASSIGNS_PER_ROW.test(statement)
       const reads = variables.filter(name => carries || !changes.makes.includes(name))
       const returnsRows = this.syntax.returnsRows?.(statement) === true
-      return { changes, calls, reads, queries: QUERIES.test(statement), returnsRows, writes: WRITES.test(statement) }
+      const [queries, writes, computes] = [QUERIES.test(statement), WRITES.test(statement), COMPUTES.test(statement)]
+      return { changes, calls, reads, queries, returnsRows, writes, computes }
     })
   }
 
@@ -180,7 +190,7 @@ export class StateReader<T extends SqlTypes> {
   #summaryOf(steps: readonly Step[], callers: readonly string[], unknown: Set<string>): Summary {
     const used = new Set<string>()
     let changes = NO_CHANGES
-    let [queries, returnsRows, writes] = [false, false, false]
+    let [queries, returnsRows, writes, computes] = [false, false, false, false]
 
     for (const step of steps) {
       const called = step.calls.flatMap(name => this.#summariesOf(name, callers, unknown))
@@ -196,9 +206,10 @@ export class StateReader<T extends SqlTypes> {
       queries ||= isQuery
       returnsRows ||= (callers.length > 0 && step.returnsRows) || called.some(each => each.returnsRows)
       writes ||= isWrite
+      computes ||= parts.some(part => part.computes)
     }
 
-    return { ...changes, unused: changes.makes.filter(name => !used.has(name)), queries, returnsRows, writes }
+    return { ...changes, unused: changes.makes.filter(name => !used.has(name)), queries, returnsRows, writes, computes }
   }
 
   #summariesOf(name: string, callers: readonly string[], unknown: Set<string>): Summary[] {

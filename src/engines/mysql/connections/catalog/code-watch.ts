@@ -3,7 +3,7 @@
  * take a lock, unseen in the statement's text. So the connection is reset after the statement, whatever the code does.
  * A read fires no trigger, so a table with triggers counts only for other statements.
  *
- * The list is read from the primary while statements run, and only a write policy and `writing-views.ts` wait for it. If the list is
+ * The list is read from the primary while statements run, and few of them wait for it, such as those with a write policy. If the list is
  * old, as in a quiet application, the statement's connection waits for the next list before its next user. If that list is late, the
  * statement counts as reaching code. A name never leaves the list, since a replica may still have the dropped object.
  */
@@ -115,6 +115,12 @@ export class CodeWatch {
     return names.flatMap(name => this.#viewsByName.get(name) ?? [])
   }
 
+  /** Waits for a current list, or for its failure. The list in flight may have begun before this process's DDL. Never rejects. */
+  async whenCurrent(): Promise<void> {
+    await this.viewsCalled([])
+    await this.viewsCalled([])
+  }
+
   /** This process has changed the schema. */
   invalidate(): void {
     this.#changedAt = this.#context.clock.now()
@@ -127,11 +133,11 @@ export class CodeWatch {
   }
 
   #isListed(statement: Statement): boolean {
-    return (statement.kind === 'write' && !this.#seesTriggers) || this.namesCode(statement)
+    return (statement.kind === 'write' && !this.#seesTriggers) || this.#namesCode(statement)
   }
 
   /** Whether the last list has a view, a function or a trigger that the statement may reach. */
-  namesCode(statement: Statement): boolean {
+  #namesCode(statement: Statement): boolean {
     if (statement.words === undefined) return false
 
     let verdict = this.#verdicts.get(statement)
