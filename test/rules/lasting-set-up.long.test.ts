@@ -76,6 +76,21 @@ describeRule('a listener that runs once keeps its effects', inSessionMode, serve
     await db.eventual.query('SELECT id FROM notes', [], { on: 'replica' })
     expect(await tenantOf(db)).toBe('acme')
   })
+
+  // On MySQL, Tidemark opens all connections itself.
+  if (servers.engine === 'mysql') return
+
+  test("its settings are restored on the application's own pool", async () => {
+    const primary = new pg.Pool({ connectionString: servers.url('primary'), max: 1 })
+    onTestFinished(() => primary.end())
+    let calls = 0
+    primary.once('connect', client => client.query('SELECT 1', () => client.query(set(`call ${++calls}`), () => {})))
+    const db = await open(servers, { primary, pool: undefined })
+    expect(await tenantOf(db)).toBe('call 1')
+
+    await useAndReset(db.pool, servers, set('ann'))
+    expect(await tenantOf(db)).toBe('call 1')
+  })
 })
 
 const onPostgresOnly = {

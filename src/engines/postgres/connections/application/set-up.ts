@@ -8,7 +8,7 @@
  */
 import type pg from 'pg'
 import { IS_EMPTY } from '../../../sql/connections/empty-set-up.ts'
-import { hasRecordings } from '../../../sql/connections/one-time-listeners.ts'
+import { callListeners, hasRecordings } from '../../../sql/connections/one-time-listeners.ts'
 import { repeatSetUp } from '../../../sql/connections/repeated-set-up.ts'
 import { awaitListeners } from '../../../sql/connections/statement-watch.ts'
 import type { Connection } from '../../driver/driver.ts'
@@ -34,6 +34,7 @@ type Listening = ReadonlyMap<string | symbol, readonly unknown[]>
 
 export class SetUps {
   readonly #pool: pg.Pool
+  readonly #ownsPool: boolean
   /** The listeners that a client had before the application first saw it. */
   readonly #before = new WeakMap<pg.ClientBase, Listening>()
   /** The listeners that the application adds to each new client: `client.on('error', …)` in most programs. */
@@ -45,6 +46,7 @@ export class SetUps {
   /** `ownsPool`: only Tidemark takes connections from the pool, so all early statements on a new one are its listeners'. */
   constructor(pool: pg.Pool, ownsPool: boolean) {
     this.#pool = pool
+    this.#ownsPool = ownsPool
 
     const onConnect = (client: pg.PoolClient) => {
       // A repeated set-up has begun already, and has its own watch.
@@ -54,6 +56,7 @@ export class SetUps {
     }
     pool.prependListener('connect', ownListener(onConnect))
     if (!ownsPool) pool.on('release', (_, client) => this.#unused.delete(client))
+    if (!ownsPool) recordOneTimeListeners(pool)
   }
 
   /** Whether the application has neither a hook nor a `connect` listener to repeat. */
@@ -112,7 +115,7 @@ export class SetUps {
       for (const [event, listener] of this.#added.get(client) ?? []) client.off(event as 'end', listener as () => void)
       this.#begin(client)
       await onConnect?.(client)
-      await emitConnect(this.#pool, client)
+      await (this.#ownsPool ? emitConnect(this.#pool, client) : Promise.all(callAndRestore(this.#pool, client)))
       if (verify === undefined) return
       await new Promise<void>((resolve, reject) => verify(client, error => (error ? reject(error) : resolve())))
     }
@@ -138,6 +141,27 @@ export class SetUps {
 /** Like `emit('connect', client)`, but waits for the promises of all listeners, which `emit` ignores. */
 export function emitConnect(pool: pg.Pool, client: pg.PoolClient): Promise<unknown> {
   return Promise.all(pool.rawListeners('connect').map(listener => Reflect.apply(listener, pool, [client])))
+}
+
+/** For the application's own pool. Tidemark's pools pass the event on to `db.pool`, which does this for its listeners. */
+function callAndRestore(pool: pg.Pool, client: pg.PoolClient): unknown[] {
+  return callListeners(pool, 'connect', { client, connection: client, server: pool })
+}
+
+/** The driver calls the listeners of a new connection itself, so only its `emit` can tell which statements belong to which. */
+function recordOneTimeListeners(pool: pg.Pool): void {
+  const { emit } = pool
+  const emitOrRecord = (event: string, ...args: unknown[]): boolean => {
+    const hasOnce = event === 'connect' && pool.rawListeners(event).some(listener => 'listener' in listener)
+    if (!hasOnce) return Reflect.apply(emit, pool, [event, ...args])
+
+    // The watch only feeds the recording. Its errors may be those of the connection's first user.
+    const client = args[0] as pg.PoolClient
+    awaitListeners(client, () => {}).catch(() => {})
+    callAndRestore(pool, client)
+    return true
+  }
+  Object.defineProperty(pool, 'emit', { value: emitOrRecord, writable: true, configurable: true })
 }
 
 /** Marks a `connect` listener as Tidemark's own. `passesTo`: the pool whose listeners it calls. */
