@@ -145,6 +145,25 @@ function testLoneStatements(servers: Servers): void {
     await expect(orm.query(CHANGES_NOTHING[engine], { type: QueryTypes.SELECT })).rejects.toMatchObject(REFUSAL)
   })
 
+  test('that changes nothing is accepted by the read pool', async () => {
+    const { pool } = openOn(servers).replica
+
+    await query(pool as never, CHANGES_NOTHING[engine])
+    await expect(query(pool as never, servers.sql.setZone)).rejects.toMatchObject(REFUSAL)
+  })
+
+  test("is judged by the settings of the instance that sends it, which may be a reader's", async () => {
+    const client = engine === 'postgres' ? 'pg' : 'mysql2'
+    const afterCreate = (connection: pg.Client, done: () => void) => connection.query(servers.sql.setZone, done)
+    const writer = knex({ client, connection: servers.login() })
+    const reader = knex({ client, connection: servers.login(REPLICA), pool: { afterCreate } })
+    onTestFinished(async () => void (await Promise.all([reader.destroy(), writer.destroy()])))
+    await attach(writer, servers.options({ readers: [reader], replicas: undefined, guarantee: undefined } as never))
+
+    await reader.raw(servers.sql.setZone)
+    await expect(writer.raw(servers.sql.setZone)).rejects.toMatchObject(REFUSAL)
+  })
+
   test.for(Object.entries(pathsOf(servers)))("through %s, a script's own state lasts until it is undone", async ([, open]) => {
     const send = await open({ warn() {} })
 

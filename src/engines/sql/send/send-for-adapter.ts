@@ -13,18 +13,18 @@ export function offerToAdapters(executor: object, statements: LoneRule): void {
   byExecutor.set(executor, statements)
 }
 
-/** `mayRead`: the client may be one of the read pool. */
+/** `pool`: the one that the client is from. With `either`, it is not known where the text could be tried. */
 export function sendForAdapter<R>(
   executor: Pick<Executor<never, never>, 'cluster'>,
   text: string,
   send: () => Promise<R>,
-  mayRead: boolean,
+  pool: 'write' | 'read' | 'either',
 ): Promise<R> {
   const statements = byExecutor.get(executor)
   if (!statements?.isLone(text)) return send()
-  if (mayRead && executor.cluster.differing.hasReadPool) return Promise.reject(statements.loneRefusal(text))
+  if (pool === 'either' && executor.cluster.differing.hasReadPool) return Promise.reject(statements.loneRefusal(text))
 
   const signal = AbortSignal.timeout(TRIAL_MS)
   const asRefusal = (error: unknown) => Promise.reject(error === signal.reason ? statements.loneRefusal(text) : error)
-  return statements.sendLone(text, { signal }, send).catch(asRefusal)
+  return statements.sendLone(text, { signal, side: pool === 'read' ? 'replica' : undefined }, send).catch(asRefusal)
 }

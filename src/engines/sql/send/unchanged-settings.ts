@@ -5,6 +5,7 @@
  * application's connections, between two looks at the settings. That checkout belongs to no caller, so its state is always reset.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { READ_POOL } from '../../../core/fairness/pool-shares.ts'
 import { listenerCall } from '../connections/repeated-set-up.ts'
 import { isSqlError } from '../connections/statement-watch.ts'
 import type { StatementOptions } from '../options/query-options.ts'
@@ -22,10 +23,13 @@ const ONLY_SETS = /^(?:\s*set\s[^;]*(?:;|$))+\s*$/i
 const DOES_MORE =
   /[(?]|(?<!@)@(?!@)|@@(?:tx|transaction)_|\b(?:global|persist\w*|seed|resource|insert_id|rand_seed\d)\b|\bset\s+transaction\b/i
 
+/** Says which of the application's pools has sent the text. */
+type OfPool = Pick<StatementOptions, 'side' | 'share'>
+
 /** The parts of `SqlStatements` that a trial needs. */
 interface Sender {
   readonly settingsProbe: SettingsProbe
-  checkOut(options: { readonly scope: () => 'primary'; readonly hasNoCaller: boolean }): {
+  checkOut(options: OfPool & { readonly scope: () => 'primary'; readonly hasNoCaller: boolean }): {
     run(input: unknown, values: unknown, options: StatementOptions): Promise<unknown>
     releaseClient(): void
   }
@@ -47,12 +51,12 @@ export class UnchangedSettings {
   }
 
   /**
-   * Calls `send` if the text changes nothing. Otherwise rejects with the `refusal`, or with the text's own error. The read pool has
-   * hooks and options of its own, and the reset after a listener's trial would call that listener again.
+   * Calls `send` if the text changes nothing. Otherwise rejects with the `refusal`, or with the text's own error. A listener gets no
+   * trial, because the reset after it would call that listener again.
    */
-  async send<R>(text: string, { side, signal }: StatementOptions, send: () => Promise<R>, refusal: () => Error): Promise<R> {
-    const canTry = side !== 'replica' && listenerCall() === undefined && ONLY_SETS.test(text) && !DOES_MORE.test(text)
-    if (!canTry || !(await this.#changesNothing(text, signal))) throw refusal()
+  async send<R>(text: string, options: StatementOptions, send: () => Promise<R>, refusal: () => Error): Promise<R> {
+    const canTry = listenerCall() === undefined && ONLY_SETS.test(text) && !DOES_MORE.test(text)
+    if (!canTry || !(await this.#changesNothing(text, options))) throw refusal()
 
     this.#sending.push(text)
     try {
@@ -62,10 +66,12 @@ export class UnchangedSettings {
     }
   }
 
-  async #changesNothing(text: string, signal: AbortSignal | undefined): Promise<boolean> {
+  /** The read pool has hooks and options of its own. Replicas serve it only with the settings of its connections to the primary. */
+  async #changesNothing(text: string, { side, signal }: StatementOptions): Promise<boolean> {
     const statements = this.#statements
     const { begin, queriesFor } = statements.settingsProbe
-    const client = statements.checkOut({ scope: () => 'primary', hasNoCaller: true })
+    const pool: OfPool = side === 'replica' ? { side, share: READ_POOL } : {}
+    const client = statements.checkOut({ ...pool, scope: () => 'primary', hasNoCaller: true })
     const run = (sql: string) => client.run(sql, undefined, { signal })
 
     // The user, or the role that the text has set, may lack a privilege.
