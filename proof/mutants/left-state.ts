@@ -27,6 +27,12 @@ export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
       ofHidden('ends with its transaction, although a setting continues'),
     ],
     [
+      'used-state-reaches-next-job',
+      'if (isSpent && this.#isAmongJobs',
+      'if (false && this.#isAmongJobs',
+      ofOtherWork('a temporary table that a job has made and used does not reach the next job, while a lock continues'),
+    ],
+    [
       'abandoned-transaction-continues',
       'const isAbandoned = this.#isUsed &&',
       'const isAbandoned = false &&',

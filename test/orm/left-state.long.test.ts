@@ -174,13 +174,22 @@ function testOtherWork(servers: Servers): void {
 
   describe('a tenant that its statement does not show', () => testHiddenTenants(servers))
 
-  test("other state ends with a job's tenant, and the next statement is refused", async () => {
+  test("a setting outlasts a job's tenant and the job's own settings, which the next job does not get", async () => {
     const { send } = open(servers)
+    const usual = await send(texts.zone)
     await send(texts.noChecks[0]!)
 
-    await send(texts.setTenant('a'), texts.tenant)
-    await expect(send(texts.tenant)).rejects.toMatchObject(REFUSAL)
-    expect(await send(texts.tenant)).toBe(null)
+    await send(texts.setTenant('a'), texts.setZone, texts.tenant)
+    expect([await send(texts.tenant), await send(texts.zone), Number(await send(texts.checksAreOff))]).toEqual([null, usual, 1])
+  })
+
+  test('a temporary table that a job has made and used does not reach the next job, while a lock continues', async () => {
+    const { send } = open(servers)
+    const job = () => send('CREATE TEMPORARY TABLE scratch (n int)', 'INSERT INTO scratch VALUES (5)', 'SELECT n FROM scratch')
+    await send(texts.lock)
+
+    expect([await job(), await job(), await locks()]).toEqual([5, 5, 1])
+    await send(texts.unlock)
   })
 
   test('a lost temporary table gets its DROP refused, which would remove the real table', async () => {

@@ -5,10 +5,10 @@
  * - State that a checkout has made and then used is reset.
  * - A tenant's state never continues where the caller may be the jobs of several tenants. Their calls look just like a script's. If
  *   checkouts are known to set a tenant in this way and then use it, the state is dropped. Otherwise it counts as lost.
- * - A reset removes everything. So if a tenant must go, the state that the checkout has continued is lost too. Only a lock can stay,
- *   on a connection that runs nothing but unlocks from then on.
- * - A trigger, a view or computed SQL may set a tenant, too (`hidden-state.ts`). Most do not, so continued settings are made again after
- *   the reset. An open transaction cannot be, so its reset waits for its end, unless the code is known to make a setting.
+ * - A reset removes everything. So if a job's state must go, the state that the checkout has continued is lost too. Only settings can
+ *   be made again, and a lock can stay on a connection that runs nothing but unlocks from then on.
+ * - A trigger, a view or computed SQL may set a tenant, too (`hidden-state.ts`). Most do not, so in an open transaction that reset
+ *   waits for the transaction's end, unless the code is known to make a setting.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../../core/support/errors.ts'
@@ -65,6 +65,8 @@ export class CheckoutState<T extends SqlTypes> {
   #repeated: readonly Repeated[] | undefined
   #locks: readonly Repeated[] = NO_STATEMENTS
   #settings: readonly Repeated[] | undefined = NO_STATEMENTS
+  /** Those of {@link #settings} by which this checkout has made a setting. */
+  #ownSettings: readonly Repeated[] = NO_STATEMENTS
   /** What the statements so far may have left unseen, with and without the last one. */
   #hidden: HiddenState = 'none'
   #hiddenBefore: HiddenState = 'none'
@@ -112,7 +114,7 @@ export class CheckoutState<T extends SqlTypes> {
     if (!this.#isAmongJobs || text === undefined || this.#hidden !== 'none') return undefined
 
     const statements = this.#statements
-    const outlastsReset = this.#names === undefined || this.#settingsFor(this.#names) !== undefined
+    const outlastsReset = this.#names === undefined || (this.#settings !== undefined && this.#names.keys().every(isRepeatable))
     if (outlastsReset || hiddenStateOf(statements, text) !== 'possible') return undefined
     return isAboutState(stateChangeOf(statements, text, undefined, true))
       ? undefined
@@ -192,7 +194,7 @@ export class CheckoutState<T extends SqlTypes> {
 
     const mayHideTenant = this.#hidden !== 'none' && onPrimary !== undefined
     const isResetDue = mayHideTenant && (this.#hidden === 'known' || !onPrimary.inTransaction)
-    if (earlier !== undefined && isResetDue) return this.#afterHiddenState(caller, earlier, names, own, onPrimary)
+    if (isResetDue) return this.#afterReset(caller, names, own, connection)
 
     const now = this.#statements.executor.clock.now()
     const madeAt = earlier === undefined || own.length > 0 ? now : earlier.madeAt
@@ -219,28 +221,15 @@ export class CheckoutState<T extends SqlTypes> {
     return this.#earlier !== undefined && this.#caller?.continues === 'except-tenant'
   }
 
-  /** The statements that make all of this state again. `undefined`: there are none. */
-  #settingsFor(names: ReadonlyMap<string, number>): readonly Repeated[] | undefined {
-    return names.keys().every(isRepeatable) ? this.#settings : undefined
-  }
+  /** Moves the continued settings from `names` to a record without a connection, whose next checkout makes them again. */
+  #repeatSettings(caller: Caller, earlier: Left, names: Map<string, number>, own: readonly string[]): void {
+    const kept = new Map(names.entries().filter(([name]) => isRepeatable(name) && !own.includes(name)))
+    const settings = this.#settings?.filter(each => !this.#ownSettings.includes(each))
+    if (kept.size === 0 || settings === undefined) return
 
-  /** As {@link #afterReset}, but the settings are made again if nothing else would be lost. */
-  #afterHiddenState(
-    caller: Caller,
-    earlier: Left,
-    names: Map<string, number>,
-    own: readonly string[],
-    connection: LeftConnection,
-  ): Left | undefined {
-    const [locks, others] = [new Map(names), new Map(names)]
-    others.delete(LOCK)
-    const settings = others.size > 0 ? this.#settingsFor(others) : undefined
-    if (settings === undefined) return this.#afterReset(caller, names, own, connection)
-
-    for (const name of others.keys()) locks.delete(name)
-    const again = { names: others, connection: undefined, repeated: settings, settings, locks: NO_STATEMENTS }
+    for (const name of kept.keys()) names.delete(name)
+    const again = { names: kept, connection: undefined, repeated: settings, settings, locks: NO_STATEMENTS }
     this.#statements.left.keep(caller, { ...earlier, ...again, wasUsed: true, mayHideTenant: false })
-    return this.#afterReset(caller, locks, own, connection)
   }
 
   #noteHidden(text: string | undefined): void {
@@ -262,6 +251,7 @@ export class CheckoutState<T extends SqlTypes> {
 
     const canRepeat = isOnly && !writes && names.every(isRepeatable) && this.#settings.length < MAX_REPEATED
     this.#settings = canRepeat ? [...this.#settings, sent] : undefined
+    if (canRepeat && makes.length > 0) this.#ownSettings = [...this.#ownSettings, sent]
   }
 
   #noteOwn(makes: readonly string[]): void {
@@ -324,7 +314,10 @@ export class CheckoutState<T extends SqlTypes> {
     if (inTransaction && this.#earlier !== undefined) names.set(TRANSACTION, 1)
     for (const name of names.keys()) {
       const isStillNeeded = (name === LOCK || name === TRANSACTION) && this.#earlier?.names.has(name)
-      if (!lasts(name) || (this.#isUsed && own.includes(name) && !isStillNeeded)) names.delete(name)
+      const isSpent = this.#isUsed && own.includes(name) && !isStillNeeded
+      if (!lasts(name) || isSpent) names.delete(name)
+      // It has no name from now on, but the next job must not find it.
+      if (isSpent && this.#isAmongJobs && this.#hidden === 'none') this.#hidden = 'possible'
     }
     return own
   }
@@ -351,7 +344,10 @@ export class CheckoutState<T extends SqlTypes> {
   ): Left | undefined {
     const { left } = this.#statements
     const earlier = this.#earlier
-    const locks = earlier?.names.has(LOCK) && connection?.inTransaction === false ? names.get(LOCK) : undefined
+    const isIdle = connection?.inTransaction === false
+    if (earlier !== undefined && isIdle && this.#isAmongJobs) this.#repeatSettings(caller, earlier, names, own)
+
+    const locks = earlier?.names.has(LOCK) && isIdle ? names.get(LOCK) : undefined
     if (locks !== undefined) names.delete(LOCK)
 
     const groups = Map.groupBy(names.keys(), name => own.includes(name) && !earlier?.names.has(name))
