@@ -27,6 +27,12 @@ export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
       ofHidden('ends with its transaction, although a setting continues'),
     ],
     [
+      'ended-setting-is-made-again',
+      'this.#hasEndedSetting ? undefined : earlier.settings',
+      'earlier.settings',
+      ofOtherWork("a setting that a job's transaction has ended is not made again"),
+    ],
+    [
       'used-state-reaches-next-job',
       'if (isSpent && this.#isAmongJobs',
       'if (false && this.#isAmongJobs',

@@ -183,6 +183,24 @@ function testOtherWork(servers: Servers): void {
     expect([await send(texts.tenant), await send(texts.zone), Number(await send(texts.checksAreOff))]).toEqual([null, usual, 1])
   })
 
+  test("a setting outlasts one that a job's transaction has made", async () => {
+    const { send } = open(servers)
+    const usual = await send(texts.zone)
+    await send(texts.noChecks[0]!)
+
+    await send('BEGIN', texts.setZone, texts.zone, 'COMMIT')
+    expect([await send(texts.zone), Number(await send(texts.checksAreOff))]).toEqual([usual, 1])
+  })
+
+  test("a setting that a job's transaction has ended is not made again", async () => {
+    const { send } = open(servers)
+    await send(texts.noChecks[0]!)
+    await send(texts.setZone)
+
+    await send('BEGIN', texts.noChecks[1]!, 'COMMIT', texts.computedTenant)
+    await expect(send(texts.checksAreOff)).rejects.toMatchObject(REFUSAL)
+  })
+
   test('a temporary table that a job has made and used does not reach the next job, while a lock continues', async () => {
     const { send } = open(servers)
     const job = () => send('CREATE TEMPORARY TABLE scratch (n int)', 'INSERT INTO scratch VALUES (5)', 'SELECT n FROM scratch')

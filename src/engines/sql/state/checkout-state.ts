@@ -67,6 +67,8 @@ export class CheckoutState<T extends SqlTypes> {
   #settings: readonly Repeated[] | undefined = NO_STATEMENTS
   /** Those of {@link #settings} by which this checkout has made a setting. */
   #ownSettings: readonly Repeated[] = NO_STATEMENTS
+  /** Whether a statement may have ended a setting of the earlier checkout. */
+  #hasEndedSetting = false
   /** What the statements so far may have left unseen, with and without the last one. */
   #hidden: HiddenState = 'none'
   #hiddenBefore: HiddenState = 'none'
@@ -133,6 +135,7 @@ export class CheckoutState<T extends SqlTypes> {
     this.#hiddenBefore = this.#hidden
     if (this.#isAmongJobs && this.#hidden !== 'known' && !isAboutState(change)) this.#noteHidden(text)
     if (inTransaction && found.makes.concat(found.ends).some(isRepeatable)) this.#settings = undefined
+    this.#noteEnds(found.ends)
 
     // A lookup is not worth a query in each transaction that begins with a call.
     const mayBeOnly = change.isOnly || (change.unknown.length > 0 && (isContinued || !inTransaction))
@@ -224,7 +227,9 @@ export class CheckoutState<T extends SqlTypes> {
   /** Moves the continued settings from `names` to a record without a connection, whose next checkout makes them again. */
   #repeatSettings(caller: Caller, earlier: Left, names: Map<string, number>, own: readonly string[]): void {
     const kept = new Map(names.entries().filter(([name]) => isRepeatable(name) && !own.includes(name)))
-    const settings = this.#settings?.filter(each => !this.#ownSettings.includes(each))
+    // The job's own settings end here, so it does not matter if they cannot be repeated.
+    const continued = this.#hasEndedSetting ? undefined : earlier.settings
+    const settings = this.#settings?.filter(each => !this.#ownSettings.includes(each)) ?? continued
     if (kept.size === 0 || settings === undefined) return
 
     for (const name of kept.keys()) names.delete(name)
@@ -252,6 +257,13 @@ export class CheckoutState<T extends SqlTypes> {
     const canRepeat = isOnly && !writes && names.every(isRepeatable) && this.#settings.length < MAX_REPEATED
     this.#settings = canRepeat ? [...this.#settings, sent] : undefined
     if (canRepeat && makes.length > 0) this.#ownSettings = [...this.#ownSettings, sent]
+  }
+
+  #noteEnds(ends: readonly string[]): void {
+    if (this.#earlier === undefined) return
+
+    const settings = this.#earlier.names.keys().filter(isRepeatable)
+    this.#hasEndedSetting ||= settings.some(name => ends.some(end => includes(end, name)))
   }
 
   #noteOwn(makes: readonly string[]): void {
@@ -299,6 +311,7 @@ export class CheckoutState<T extends SqlTypes> {
     if (locks > 0) names.set(LOCK, locks)
     else names.delete(LOCK)
     this.#noteSettings(sent, change)
+    this.#noteEnds(change.ends)
     if (taken > 0) this.#locks = [...this.#locks, sent].slice(-MAX_REPEATED)
 
     if (change.isOnly) this.#repeated = [...(this.#repeated ?? []), sent].slice(-MAX_REPEATED)
