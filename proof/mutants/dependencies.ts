@@ -10,7 +10,10 @@ const otherVersion = (way: string) => same(`a replica with another version of a 
 const now = (name: string) => same(`now() in a read-only transaction ${name}`)
 const CURSOR = now('is not later than its reads, and such a transaction runs on the primary from then on')
 const TIME_VALUE = same("a parameter 'now' needs a replica with the primary's clock")
-const ESTIMATES = same('a transaction takes estimates from its replica only if it cannot move, and never statistics')
+const ESTIMATES = [
+  'src/engines/postgres/statement/catalog/standby.long.test.ts',
+  'a catalog takes a function for an estimate only if it reads no statistics',
+] as const
 const FIRST_LIST = [
   'test/mysql/differing-replica.long.test.ts',
   'a replica that differs, on MariaDB until the first list of views has arrived, the primary serves what may be a view',

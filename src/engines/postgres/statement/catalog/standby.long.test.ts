@@ -121,6 +121,16 @@ describe('a catalog', () => {
     for (const [text] of REFUSED) expect(cache.get(text).classifyWith(other).verdict, text).toEqual(verdict(text))
   })
 
+  test('takes a function for an estimate only if it reads no statistics', async () => {
+    await primary.query(`
+      create function estimate() returns real stable language sql as 'select max(reltuples) from pg_class';
+      create function scans() returns bigint stable language sql as 'select max(seq_scan) from pg_stat_user_tables'`)
+    const newer = await catalogOf(primary)
+    const isApproximate = (text: string) => new StatementCache().get(text).classifyWith(newer).verdict.isApproximate
+
+    expect(['select estimate()', 'select estimate(), scans()'].map(isApproximate)).toEqual([true, false])
+  })
+
   test('reports an unknown name, and a newer snapshot may know it', async () => {
     const texts = ['select * from later', 'select app.later(1)', 'select 1 %%% 1', "select 'x'::app.later_type"]
     for (const text of texts) expect(verdict(text), text).toMatchObject({ allowed: false, unknown: true })
