@@ -75,7 +75,8 @@ export async function mysqlServers() {
 }
 
 function onPgPool(connectionString, readsBy) {
-  const pool = new pg.Pool({ connectionString })
+  // `end()` resolves before the sockets have closed, so the proxy's shutdown can still send them an error.
+  const pool = new pg.Pool({ connectionString }).on('error', () => {})
   return { ...pgAccess(pool), reads: () => readsBy(pool), close: () => pool.end() }
 }
 
