@@ -9,12 +9,14 @@
 //   npm run --silent bench -- overhead --json > docs/data/overhead.json
 //   npm run --silent bench -- primary --only habits --json > docs/data/primary.json
 //   npm run --silent bench -- fleet --json > docs/data/fleet.json
+//   npm run --silent bench -- proxy --json > docs/data/proxy.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { headline, lagTables, withoutBaseline } from './lag/report.mjs'
 import { tables as latestTables } from './latest/tables.mjs'
 import { overhead, primary, withBlock } from './page/blocks.mjs'
 import { cpuInNode, headroom, polling, sources } from './page/summaries.mjs'
+import { proxyTables } from './proxy/tables.mjs'
 import { isPublishable } from './unleash/cost/result.ts'
 import { costs, isCurrent } from './unleash/cost/tables.ts'
 import { image as unleashImage, picture as unleashPicture } from './unleash/picture.ts'
@@ -41,6 +43,7 @@ const PAGES = {
     unleash: result => unleashTables({ ...result, turns: result.turns.filter(isCurrent) }),
     overhead: result => overhead(withoutBaselineRatios(result)),
     primary,
+    proxy: proxyTables,
   },
 }
 
