@@ -1,7 +1,7 @@
 /** Shared helpers of the failover tests: a time limit for hanging calls, collected events, and authors who read their own writes. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.ts'
-import type { Events } from '../../src/index.ts'
+import { type Events, primary, replica, wait } from '../../src/index.ts'
 import { PATIENCE_MS } from './patience.ts'
 
 export async function settled<T>(work: Promise<T>, what: string, limitMs = PATIENCE_MS): Promise<T> {
@@ -63,11 +63,15 @@ export interface Load {
   stop(): Promise<Tally>
 }
 
-/** The table is `counters (author text, n int)`. */
+/** By default a read right after a write goes to the primary, unless a replica wins a race that it loses on a busy machine. */
+const WAITS_FOR_REPLICA = { ladder: [replica(), wait({ budgetMs: 1_000 }), primary()] }
+
+/** The table is `counters (author text, n int)`. Every second author waits for a replica. */
 export function load(db: Tidemark, authors: number, name: string): Load {
   const tally: Tally = { writes: 0, reads: 0, nodes: {}, violations: [], lossReports: 0, unfenced: 0, errors: [], hangs: [] }
   const state = { stopped: false }
-  const working = Array.from({ length: authors }, (_, i) => new Author(db, `${name} ${i}`, tally).work(state))
+  const sessionOf = (i: number) => db.session(undefined, i % 2 === 0 ? {} : WAITS_FOR_REPLICA)
+  const working = Array.from({ length: authors }, (_, i) => new Author(db, sessionOf(i), `${name} ${i}`, tally).work(state))
   return {
     tally,
     async stop() {
@@ -89,11 +93,11 @@ class Author {
   /** The newest write that was acknowledged. */
   #acknowledged = 0
 
-  constructor(db: Tidemark, name: string, tally: Tally) {
+  constructor(db: Tidemark, session: PostgresSession, name: string, tally: Tally) {
     this.#db = db
     this.#name = name
     this.#tally = tally
-    this.#session = db.session()
+    this.#session = session
   }
 
   async work(state: { readonly stopped: boolean }): Promise<void> {

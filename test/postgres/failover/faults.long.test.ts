@@ -64,9 +64,9 @@ describe('under load', () => {
       working = load(db, 4, name)
       const { tally } = working
       await until(() => tally.reads > 20, 'work is done')
-      await moreFrom(tally, node === 'primary' ? 'replica-1' : node)
-      // A write that the replica can miss.
+      // It can then miss a write, and the authors who wait turn to the other replica.
       await cluster.lag('replica-2', 50)
+      await moreFrom(tally, 'replica-1')
 
       // Reads that replicas can serve without the primary.
       const reader = db.session()

@@ -53,6 +53,8 @@ test('writes resume after a promotion without a restart, and the old primary, re
 
   await cluster.rejoin('primary')
   await until(() => statusOf('primary').role === 'replica' && statusOf('primary').usable, 'it is a replica')
+  // The authors would otherwise stay with the replica that they have.
+  await cluster.lag('replica-2', 50)
   const before = tally.nodes.primary ?? 0
   await until(() => (tally.nodes.primary ?? 0) > before + 10, 'it serves reads')
   await working.stop()
