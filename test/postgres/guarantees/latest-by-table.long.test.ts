@@ -370,7 +370,7 @@ describe('the right', () => {
     const app = await connect(urlOf('primary', 'app'))
     onTestFinished(() => app.end())
     const { at } = (await outsider.query('SELECT pg_current_wal_insert_lsn() AS at')).rows[0]
-    await outsider.query("INSERT INTO busy VALUES (1), (2); SELECT pg_logical_emit_message(true, 'private', 'private')")
+    await outsider.query("INSERT INTO busy SELECT generate_series(1, 100); SELECT pg_logical_emit_message(true, 'private', 'private')")
     const { records } = (await app.query('SELECT records FROM tidemark_log.changes_since($1)', [at])).rows[0]
     expect(records).toMatch(/^change \d+ \d+\/\d+ i\ncommit \d+ \w+\/\w+ -$/)
     const denied = { code: '42501' }

@@ -25,53 +25,65 @@ export const MAY_READ_LOG = `EXISTS (SELECT FROM pg_catalog.pg_proc
  * The kinds of records that change no row that a query could show. Every kind that is not listed counts as a change.
  * `Generic` is among them, since only indexes use it as long as all tables are heaps (`table-log.ts` checks that).
  */
-const WITHOUT_ROWS = `'XLOG', 'Storage', 'CLOG', 'Database', 'Tablespace', 'MultiXact', 'RelMap', 'Standby', 'Btree', 'Hash', 'Gin',
-            'Gist', 'Sequence', 'SPGist', 'BRIN', 'CommitTs', 'ReplicationOrigin', 'Generic', 'LogicalMessage'`
+const WITHOUT_ROWS =
+  '{Btree,Sequence,Standby,XLOG,Storage,CLOG,Database,Tablespace,MultiXact,RelMap,Hash,Gin,Gist,SPGist,BRIN,CommitTs,ReplicationOrigin,Generic,LogicalMessage}'
+/** With more records than this, it pays to remove repeated lines. */
+const FEW_RECORDS = 32
 
 /**
  * The function's body. `%I` is the schema of the extension. It returns the flushed log from `since` on:
  *
  * - `read_to`: where the last whole record ends.
  * - `decoded`: how many records there were.
- * - `records`: the lines for the records that matter, in the order of the log, and each distinct line once:
+ * - `records`: the lines for the records that matter, in the order of the log:
  *   - `change XID TABLESPACE/FILE`, or `change XID ?` if the file is not known. A last word `i`: rows were inserted.
  *   - `lock XID FILE`: an ACCESS EXCLUSIVE lock. The file is as above, and is missing for an index or a relation that no read can see.
  *   - `commit XID END FLAGS SUBXID…` and `abort …`. The flag `s`: it has changed a catalog. `p`: it was prepared.
  *
  * In-place updates are left out. They are not transactional, and only keep a catalog's statistics and hints current.
+ *
+ * The usual call has a few records, and most of its time goes into setting up the plan. So the first statement is a plain scan,
+ * whose rows reach the aggregate in the order of the log. Whatever needs a join or a sort is left to the second.
  */
 const BODY = `DECLARE
   flushed pg_lsn := least(pg_current_wal_flush_lsn(), since + 2097152);
-  here text := (SELECT oid FROM pg_database WHERE datname = current_database());
+  -- The folder of this database's files is named after its id.
+  here text := split_part(pg_relation_filepath('pg_am'), '/', -2);
+  -- As a constant, it would be hashed anew in each call.
+  without_rows text[] := '${WITHOUT_ROWS}';
 BEGIN
   read_to := since;
   decoded := 0;
   IF flushed <= since THEN RETURN; END IF;
-  WITH every_record AS (
-    SELECT end_lsn, CASE
-      WHEN resource_manager = 'Transaction' THEN CASE WHEN record_type ~ '^(COMMIT|ABORT)' THEN concat_ws(' ',
-        CASE WHEN record_type LIKE 'COMMIT%%' THEN 'commit' ELSE 'abort' END,
-        CASE WHEN record_type LIKE '%%PREPARED' THEN split_part(description, ':', 1) ELSE xid::text END,
-        end_lsn,
-        concat('-', CASE WHEN description LIKE '%%inval%%' THEN 's' END, CASE WHEN record_type LIKE '%%PREPARED' THEN 'p' END),
-        substring(description FROM 'subxacts: ([0-9 ]*[0-9])')) END
-      WHEN xid = '0' THEN NULL
-      WHEN resource_manager = 'Standby' AND record_type = 'LOCK' AND split_part(description, ' ', 4) = here THEN
-        concat_ws(' ', 'lock', xid, (
-          SELECT CASE WHEN relkind IN ('r', 'm') THEN reltablespace || '/' || relfilenode ELSE '?' END FROM pg_class
-          WHERE oid = split_part(description, ' ', 6)::oid AND relpersistence = 'p' AND relkind NOT IN ('i', 'I')))
-      WHEN resource_manager IN (${WITHOUT_ROWS}) THEN NULL
-      WHEN resource_manager NOT IN ('Heap', 'Heap2') THEN 'change ' || xid || ' ?'
-      WHEN record_type ~ '^(LOCK|PRUNE|VISIBLE|FREEZE|VACUUM|NEW_CID|INPLACE)' THEN NULL
-      WHEN file[2] = here THEN 'change ' || xid || ' ' || file[1] || '/' || file[3]
-        || CASE WHEN record_type ~ '^(MULTI_)?INSERT' THEN ' i' ELSE '' END
-      WHEN file IS NULL OR file[2] = '0' THEN 'change ' || xid || ' ?'
-    END AS line
-    FROM %I.pg_get_wal_records_info(since, flushed),
-      LATERAL (SELECT string_to_array(nullif(split_part(split_part(block_ref, ' rel ', 2), ' ', 1), ''), '/') AS file) f
-  ), lines AS (SELECT line, min(end_lsn) AS first_end, max(end_lsn) AS last_end, count(*) AS n FROM every_record GROUP BY line)
-  SELECT coalesce(max(last_end), since), coalesce(sum(n), 0), string_agg(line, E'\\n' ORDER BY first_end)
-  INTO read_to, decoded, records FROM lines;
+  SELECT coalesce(max(end_lsn), since), count(*), string_agg(CASE
+    WHEN resource_manager = 'Transaction' THEN CASE WHEN record_type ^@ 'COMMIT' OR record_type ^@ 'ABORT' THEN concat_ws(' ',
+      CASE WHEN record_type ^@ 'COMMIT' THEN 'commit' ELSE 'abort' END,
+      CASE WHEN record_type LIKE '%%PREPARED' THEN split_part(description, ':', 1) ELSE xid::text END,
+      end_lsn,
+      concat('-', CASE WHEN description LIKE '%%inval%%' THEN 's' END, CASE WHEN record_type LIKE '%%PREPARED' THEN 'p' END),
+      nullif(split_part(split_part(description, 'subxacts: ', 2), ';', 1), '')) END
+    WHEN xid = '0' THEN NULL
+    WHEN resource_manager = 'Standby' AND record_type = 'LOCK' AND split_part(description, ' ', 4) = here THEN
+      concat_ws(' ', 'lock', xid, split_part(description, ' ', 6))
+    WHEN resource_manager = ANY (without_rows) THEN NULL
+    WHEN resource_manager NOT IN ('Heap', 'Heap2') THEN concat_ws(' ', 'change', xid, '?')
+    WHEN record_type ^@ ANY ('{LOCK,PRUNE,VISIBLE,FREEZE,VACUUM,NEW_CID,INPLACE}') THEN NULL
+    WHEN file[2] = here THEN concat('change ', xid, ' ', file[1], '/', file[3],
+      CASE WHEN record_type ^@ ANY ('{INSERT,MULTI_INSERT}') THEN ' i' END)
+    WHEN file IS NULL OR file[2] = '0' THEN concat_ws(' ', 'change', xid, '?')
+  END, E'\\n')
+  INTO read_to, decoded, records
+  FROM %I.pg_get_wal_records_info(since, flushed),
+    LATERAL (SELECT string_to_array(nullif(split_part(split_part(block_ref, ' rel ', 2), ' ', 1), ''), '/') AS file) f;
+  IF decoded <= ${FEW_RECORDS} AND records NOT LIKE '%%lock%%' THEN RETURN; END IF;
+
+  -- Returns each distinct line once, and replaces the id of a locked relation by its file.
+  SELECT string_agg(CASE WHEN line ^@ 'lock' THEN concat_ws(' ', 'lock', split_part(line, ' ', 2), (
+      SELECT CASE WHEN relkind IN ('r', 'm') THEN reltablespace || '/' || relfilenode ELSE '?' END FROM pg_class
+      WHERE oid = split_part(line, ' ', 3)::oid AND relpersistence = 'p' AND relkind NOT IN ('i', 'I')))
+    ELSE line END, E'\\n' ORDER BY first)
+  INTO records
+  FROM (SELECT line, min(n) AS first FROM string_to_table(records, E'\\n') WITH ORDINALITY lines(line, n) GROUP BY line) distinct_lines;
 EXCEPTION WHEN OTHERS THEN
   -- Only a part of the next record is on disk.
   IF SQLERRM NOT LIKE 'could not find a valid record%%' THEN RAISE; END IF;
