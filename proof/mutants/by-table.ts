@@ -19,6 +19,31 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
       byDefault('marks from before a rest are not used'),
     ],
   ]),
+  ...mutantsOf('src/core/latest/log-budget.ts', [
+    [
+      'steep-loss-lasts-a-window',
+      ' && window.gainMs + this.#lastGainMs > -MAX_LOSS_MS',
+      '',
+      ['src/core/latest/log-budget.test.ts', 'a steep loss begins the rest early, unless the window before has gained as much'],
+    ],
+    [
+      'spike-ends-a-rest',
+      'Math.min(1, (now - lag.at) / AVERAGED_MS)',
+      '1',
+      ['src/core/latest/log-budget.test.ts', 'neither a spike of the lag ends a rest, nor a lag that reads wait out'],
+    ],
+  ]),
+  ...mutantsOf('src/core/routing/read-cost.ts', [
+    [
+      'busy-loop-counts-as-saving',
+      'recentLeast(this.#leastMs, durationMs)',
+      'durationMs',
+      [
+        'src/core/routing/read-cost.test.ts',
+        "a busy event loop does not inflate what a replica's answer has saved, and a statement that stays slower raises it",
+      ],
+    ],
+  ]),
   ...mutantsOf('src/core/latest/table-fences.ts', [
     [
       'tables-change-during-query',

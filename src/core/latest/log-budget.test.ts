@@ -39,21 +39,47 @@ test('after a window with a gain, the next rest is short again', () => {
   expect(restsOf(new LogBudget(() => 10), savedMs, 75_000)).toEqual([10_000, 20_000, 10_000])
 })
 
-test('a rest after a loss ends once the lag has doubled, but not again at that lag', () => {
-  let lagMs = 10
-  const budget = new LogBudget(() => lagMs)
-  const loseFrom = (start: number) => {
-    for (let now = start; now <= start + 9_000; now += 100) budget.spent(1, now)
-  }
-  const restsAt = (now: number, atLagMs: number) => {
-    lagMs = atLagMs
-    return budget.isResting(now)
-  }
+test('a steep loss begins the rest early, unless the window before has gained as much', () => {
+  const looksUntilRest = (gainedMs: number) => {
+    const budget = new LogBudget(() => 10)
+    budget.saved(gainedMs)
+    for (let now = 0; now <= 9_000; now += 1_000) budget.spent(0, now)
 
-  loseFrom(0)
-  expect([restsAt(9_100, 20), restsAt(9_200, 50), restsAt(9_300, 10)]).toEqual([true, false, false])
-  loseFrom(11_000)
-  expect([restsAt(20_100, 50), restsAt(20_200, 101)]).toEqual([true, false])
+    let looks = 0
+    while (!budget.isResting(9_000 + looks)) budget.spent(1, 9_000 + ++looks)
+    return looks
+  }
+  expect([0, 500].map(looksUntilRest)).toEqual([100, 600])
+})
+
+/** A budget whose lag the test sets. `restsAfter` asks it every 10 ms, for `ms` at `atLagMs`. */
+function withLag(lagMs: number) {
+  let now = 0
+  const budget = new LogBudget(() => lagMs)
+  return {
+    lose() {
+      while (!budget.isResting(now)) budget.spent(1, (now += 10))
+    },
+    restsAfter(ms: number, atLagMs: number) {
+      lagMs = atLagMs
+      for (const end = now + ms; now < end; now += 10) budget.isResting(now)
+      return budget.isResting(now)
+    },
+  }
+}
+
+test('a rest after a loss ends once the lag has doubled, but not again at that lag', () => {
+  const { lose, restsAfter } = withLag(10)
+  lose()
+  expect([restsAfter(3_000, 19), restsAfter(1_000, 30)]).toEqual([true, false])
+  lose()
+  expect([restsAfter(3_000, 50), restsAfter(1_000, 150)]).toEqual([true, false])
+})
+
+test('neither a spike of the lag ends a rest, nor a lag that reads wait out', () => {
+  const { lose, restsAfter } = withLag(0.1)
+  lose()
+  expect([restsAfter(20, 50), restsAfter(3_000, 2), restsAfter(1_000, 10)]).toEqual([true, true, false])
 })
 
 test('no lag ends a rest after too many records or a failure', () => {

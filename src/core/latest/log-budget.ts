@@ -5,17 +5,25 @@
  * a process with only cheap reads, or with few reads per commit, would add more work than it moves to replicas.
  *
  * At little lag, replicas serve most reads anyway, so the log saves little. That says nothing about a greater lag. A rest after a
- * loss therefore ends once the lag has doubled. Each such end doubles the bound again, so a lag that only wavers ends few rests.
+ * loss therefore ends once the last second's average lag has doubled. Each such end doubles the bound again, so a lag that only
+ * wavers ends few rests.
  */
 
 const RECORDS_PER_SECOND = 2_500
 const BURST_RECORDS = 25_000
 /** The cost and the savings are compared after the log has been followed for this long. Milliseconds. */
 const WINDOW_MS = 10_000
+/** A window ends at once when its loss exceeds the gain of the window before by this much. Milliseconds. */
+const MAX_LOSS_MS = 100
 /** A longer time between two lookups is a gap in the traffic, and does not count for the window. Milliseconds. */
 const LONGEST_GAP_MS = 1_000
 /** The rests after consecutive windows that have saved too little. The last one repeats. */
 const RESTS_MS = [10_000, 20_000, 40_000, 60_000] as const
+
+/** A smaller lag ends no rest, since reads wait it out. Milliseconds. */
+const LEAST_LAG_MS = 3
+/** The lag is averaged over about this time. Milliseconds. */
+const AVERAGED_MS = 1_000
 
 const msToPayFor = (records: number): number => (1_000 * records) / RECORDS_PER_SECOND
 
@@ -26,10 +34,12 @@ export class LogBudget {
   #pausedUntil = Number.NEGATIVE_INFINITY
   /** The greatest lag at which the log has saved too little since its last gain. Milliseconds. */
   #lostAtLagMs = 0
+  #recentLag = { ms: 0, at: 0 }
   /** The time at which the records decoded so far are within the rate. */
   #paidAt = Number.NEGATIVE_INFINITY
   #spentAt = Number.NEGATIVE_INFINITY
   #window = { followedMs: 0, gainMs: 0, sumOfLags: 0 }
+  #lastGainMs = 0
   #losses = 0
 
   /** `lagMs` returns the present replication lag. */
@@ -38,7 +48,7 @@ export class LogBudget {
   }
 
   isResting(now: number): boolean {
-    return now < this.#restsUntil || (now < this.#pausedUntil && !this.#endsPause())
+    return now < this.#restsUntil || (now < this.#pausedUntil && !this.#endsPause(now))
   }
 
   rest(now: number, ms: number): void {
@@ -66,12 +76,14 @@ export class LogBudget {
     window.followedMs += passedMs
     window.sumOfLags += passedMs * this.#lagMs()
     this.#spentAt = now
-    if (window.followedMs < WINDOW_MS) return
+    if (window.followedMs < WINDOW_MS && window.gainMs + this.#lastGainMs > -MAX_LOSS_MS) return
 
     this.#window = { followedMs: 0, gainMs: 0, sumOfLags: 0 }
+    this.#lastGainMs = Math.max(0, window.gainMs)
     if (window.gainMs < 0) {
       this.#pausedUntil = now + this.#nextRestMs()
-      this.#lostAtLagMs = Math.max(this.#lostAtLagMs, window.sumOfLags / window.followedMs)
+      this.#recentLag = { ms: window.sumOfLags / window.followedMs || 0, at: now }
+      this.#lostAtLagMs = Math.max(this.#lostAtLagMs, this.#recentLag.ms)
     } else {
       this.#losses = 0
       this.#lostAtLagMs = 0
@@ -87,11 +99,14 @@ export class LogBudget {
     return RESTS_MS[Math.min(this.#losses++, RESTS_MS.length - 1)]!
   }
 
-  #endsPause(): boolean {
-    const lagMs = this.#lagMs()
-    if (lagMs <= 2 * this.#lostAtLagMs) return false
+  #endsPause(now: number): boolean {
+    const lag = this.#recentLag
+    lag.ms += (this.#lagMs() - lag.ms) * Math.min(1, (now - lag.at) / AVERAGED_MS)
+    lag.at = now
+    const boundMs = Math.max(2 * this.#lostAtLagMs, LEAST_LAG_MS)
+    if (lag.ms <= boundMs) return false
 
-    this.#lostAtLagMs = lagMs
+    this.#lostAtLagMs = boundMs
     this.#pausedUntil = Number.NEGATIVE_INFINITY
     return true
   }

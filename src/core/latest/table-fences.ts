@@ -10,7 +10,7 @@ import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import type { Fence } from '../routing/fence.ts'
 import { isReadable } from '../routing/pick-replica.ts'
-import type { ReadCost } from '../routing/read-cost.ts'
+import { ReadCost } from '../routing/read-cost.ts'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
 import type { Latest } from './log-follower.ts'
 import type { PositionQueries } from './position-queries.ts'
@@ -27,6 +27,8 @@ const LONG_WAIT_MS = LATEST_WAIT_MS / 2
 export class TableFences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #queries: PositionQueries<L, N>
+  /** Stands in for the reads that have no cost of their own. */
+  readonly #otherReads = new ReadCost()
 
   constructor(context: ExecutionContext<L, N>, queries: PositionQueries<L, N>) {
     this.#context = context
@@ -69,13 +71,9 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
     return { ...fence, needsMarks: true }
   }
 
-  /**
-   * A replica has served a read whose fence `needsMarks`. The round trip is no gain: the read has cost a position query instead.
-   * A replica's round trip is measured rarely, and so is often too high. The primary's is too high if that is further away.
-   */
-  noteServed(replica: Node, durationMs: number): void {
-    const roundTripMs = Math.min(replica.health.latencyMs, (this.#context.cluster.primary ?? replica).health.latencyMs)
-    this.#queries.log?.noteMoved(Math.max(0, durationMs - roundTripMs))
+  /** A replica has served a read whose fence `needsMarks`. */
+  noteServed({ cost }: TableRead, replica: Node, durationMs: number): void {
+    this.#queries.log?.noteMoved((cost ?? this.#otherReads).savedBy(replica, durationMs))
   }
 
   /** Whether {@link noteKeptByLag} could change anything for this read. */

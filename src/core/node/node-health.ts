@@ -2,6 +2,7 @@
 
 import type { Observation } from '../position/timeline.ts'
 import { movingAverage } from './moving-average.ts'
+import { recentLeast } from './recent-least.ts'
 
 export class NodeHealth {
   /** Whether the node responded to the last position query. */
@@ -10,6 +11,8 @@ export class NodeHealth {
   observedAt = Number.NEGATIVE_INFINITY
   /** How long the node takes to answer the position query, in milliseconds (a moving average). Infinity until measured. */
   latencyMs = Number.POSITIVE_INFINITY
+  /** The same without the delays of this process: the least recent time. */
+  leastLatencyMs = Number.POSITIVE_INFINITY
   /** The server's reason, if it refuses the position queries. */
   refusal: string | undefined
   /** How many position queries the node has left unanswered in a row. An answer from another database system counts as none. */
@@ -33,6 +36,7 @@ export class NodeHealth {
   /** Also for `PositionQueries`, which times its own queries. */
   noteLatency(sampleMs: number): void {
     this.latencyMs = this.latencyMs === Number.POSITIVE_INFINITY ? sampleMs : movingAverage(this.latencyMs, sampleMs)
+    this.leastLatencyMs = recentLeast(this.leastLatencyMs, sampleMs)
   }
 
   /** Records which system gave the last answer. If another one answers at this address, the cluster's own server is silent. */

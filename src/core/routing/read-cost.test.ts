@@ -55,6 +55,15 @@ test('one quick run lowers the estimate, a failure does not, and slow runs raise
   }
 })
 
+test("a busy event loop does not inflate what a replica's answer has saved, and a statement that stays slower raises it", () => {
+  const cost = new ReadCost()
+  const savedAfter = (durationsMs: number[]) => durationsMs.map(ms => cost.savedBy(node, ms)).at(-1)
+  const mostlyDelayed = Array.from({ length: 1_000 }, (_, n) => (n % 10 === 0 ? 0.3 : 6))
+
+  expect(savedAfter(mostlyDelayed)).toBeCloseTo(0.2, 1)
+  expect(savedAfter(Array(300).fill(1.1))).toBeCloseTo(1)
+})
+
 test('a blocked event loop inflates no estimate', async () => {
   await using server = createServer()
   await once(server.listen(0, '127.0.0.1'), 'listening')

@@ -10,6 +10,7 @@
  *   process gets its answers late, which says nothing about the server.
  */
 import type { Node } from '../node/node.ts'
+import { recentLeast } from '../node/recent-least.ts'
 import type { Clock, Timer } from '../time/clock.ts'
 
 /** A read may wait for this share of its own duration, besides its allowance (`wait-allowance.ts`). */
@@ -39,6 +40,8 @@ export class ReadCost {
   /** The least duration of the last watched run, and of all runs since. */
   #provenMs = 0
   #watchesFrom = Number.NEGATIVE_INFINITY
+  /** The least recent duration that {@link savedBy} has seen, with the round trip. */
+  #leastMs = Number.POSITIVE_INFINITY
 
   /** `shape` stands for all texts that differ only in their values. */
   static of(shape: object): ReadCost {
@@ -58,6 +61,15 @@ export class ReadCost {
     const isWatched = mayRise && now >= this.#watchesFrom && Number.isFinite(dueAt)
     if (isWatched) this.#watchesFrom = now + ABANDONED_MS
     return new TimedRun(this, clock, dueAt, isWatched)
+  }
+
+  /**
+   * `replica` has answered a run after `durationMs`. Returns how much time that has saved the primary, at least. Unlike {@link ms}, it
+   * also sees fractions of a millisecond. The round trip does not count, since the read has cost a position query instead.
+   */
+  savedBy(replica: Node, durationMs: number): number {
+    this.#leastMs = recentLeast(this.#leastMs, durationMs)
+    return Math.max(this.ms, this.#leastMs - replica.health.leastLatencyMs)
   }
 
   /** @internal A run has been answered. */
