@@ -14,8 +14,8 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/latest/log-follower.ts', [
     [
       'marks-outlast-a-rest',
-      'WANTED_MS)) {\n      this.#followed = undefined',
-      'WANTED_MS)) {',
+      'if (this.#isOff()) {\n      this.#followed = undefined',
+      'if (this.#isOff()) {',
       byDefault('marks from before a rest are not used'),
     ],
   ]),
@@ -53,6 +53,20 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
         'src/core/latest/table-fences.test.ts',
         'a fence is lowered only if the read has the same tables after the answer as before it',
       ],
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/connections/internal/log-query.ts', [
+    [
+      'log-takes-its-own-round-trip',
+      'part?.from === from ? part.row : undefined',
+      'undefined',
+      onServers('the position query brings the log along so a commit costs no further round trip'),
+    ],
+    [
+      'unreadable-log-fails-the-position',
+      'breaksConnection(error) ?',
+      'error ?',
+      onServers('the position query brings the log along and still answers when the right has been taken away'),
     ],
   ]),
   ...mutantsOf('src/engines/postgres/server/wal/table-files.ts', [

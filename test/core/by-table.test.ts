@@ -68,12 +68,12 @@ test.each([{ latestByTable: false }, { useReplicas: false }, { commitWaitMs: 100
 })
 
 test.each([
-  ['no read gains', 'busy/1', 1],
-  ['the reads cost less than the log', 'quiet/1', 1_000],
-])('it rests if %s, and tries again later', async (_, key, busyMs) => {
+  ['no read gains', 'busy/1', 1, 12_000],
+  ['the reads cost less than the log', 'quiet/1', 1_000, 2_000],
+])('it rests if %s, and tries again later', async (_, key, busyMs, verdictMs) => {
   const { traffic, lag } = await opened({}, { busyMs })
   lag(500)
-  expect((await traffic(12_000, key)).logReads).toBeGreaterThan(0)
+  expect((await traffic(verdictMs, key)).logReads).toBeGreaterThan(0)
   expect((await traffic(6_000, key)).logReads).toBe(0)
   expect((await traffic(6_000, key)).logReads).toBeGreaterThan(0)
 })
@@ -88,8 +88,8 @@ test('with the option it never rests for that', async () => {
 test('the time of the reads that the marks have moved pays for the log', async () => {
   const { traffic, lag } = await opened({}, { busyMs: 5 })
   const { noteServed } = TableFences.prototype
-  vi.spyOn(TableFences.prototype, 'noteServed').mockImplementation(function (this: unknown, replica, durationMs) {
-    noteServed.call(this, replica, durationMs + 20)
+  vi.spyOn(TableFences.prototype, 'noteServed').mockImplementation(function (this: unknown, read, replica, durationMs) {
+    noteServed.call(this, read, replica, durationMs + 20)
   })
   lag(500)
   await traffic(3_000)

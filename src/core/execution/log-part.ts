@@ -32,5 +32,12 @@ export interface LogPart {
   readonly busyMs?: number | undefined
 }
 
+/** The part of the log that will be asked for after the primary's next answer. */
+export interface ExpectedPart {
+  readonly from: bigint
+  /** None will be, if that is the answer's `ended`. */
+  readonly unlessEnded: string | undefined
+}
+
 /** The server does not offer its log, as without a privilege. The message says why. */
 export class LogUnavailable extends Error {}

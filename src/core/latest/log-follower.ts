@@ -11,7 +11,7 @@
 
 import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
-import { LogUnavailable } from '../execution/log-part.ts'
+import { type ExpectedPart, LogUnavailable } from '../execution/log-part.ts'
 import type { Node } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'
 import type { FencePosition } from '../routing/fence.ts'
@@ -29,6 +29,7 @@ interface Followed {
   /** The last answer that the marks have taken in, and its position. */
   readonly answer: LatestAnswer
   readonly latest: Latest
+  readonly next: ExpectedPart
 }
 
 /** With more unread log than this, the marks begin anew. In bytes, or the engine's units. */
@@ -81,6 +82,16 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     return now - this.#wantedAt > this.everyMs && !this.#budget.isResting(now)
   }
 
+  /** What {@link follow} will read after the next answer. `undefined`: nothing, or the marks must begin anew. */
+  get expected(): ExpectedPart | undefined {
+    return this.#followed === undefined || this.#isOff() ? undefined : this.#followed.next
+  }
+
+  /** Call it when a position query has failed, which the expected part may have caused. */
+  dropMarks(): void {
+    this.#followed = undefined
+  }
+
   /** Call it when replication lag keeps a read on the primary, or would do so without the marks. */
   want(): void {
     this.#wantedAt = this.#context.clock.now()
@@ -99,8 +110,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
 
   /** Takes in the primary's answer. Returns a promise only if the log must be read. One call at a time. Never rejects. */
   follow(primary: Node, answer: LatestAnswer, latest: Latest): Promise<void> | undefined {
-    const now = this.#context.clock.now()
-    if (this.#budget.isResting(now) || (this.#isOnDemand && now - this.#wantedAt >= WANTED_MS)) {
+    if (this.#isOff()) {
       this.#followed = undefined
       return undefined
     }
@@ -111,6 +121,11 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
 
     const goesOn = marks !== undefined && !marks.isFull && latest.offset - marks.readTo <= MAX_BACKLOG
     return this.#read(primary, answer, latest, goesOn ? this.#followed : undefined).catch(error => this.#failed(primary, error))
+  }
+
+  #isOff(): boolean {
+    const now = this.#context.clock.now()
+    return this.#budget.isResting(now) || (this.#isOnDemand && now - this.#wantedAt >= WANTED_MS)
   }
 
   async #read(primary: Node, answer: LatestAnswer, latest: Latest, before: Followed | undefined): Promise<void> {
@@ -126,7 +141,8 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
 
     const isSame = isSameLog(part.seen, answer.seen)
     if (isSame) marks.enter(part, latest.offset)
-    this.#followed = isSame ? { marks, answer, latest } : undefined
+    const next = { from: marks.readTo, unlessEnded: marks.hasUnread ? undefined : answer.ended }
+    this.#followed = isSame ? { marks, answer, latest, next } : undefined
     this.#charge(part.decoded ?? part.records.length, part.busyMs ?? clock.now() - sentAt)
   }
 

@@ -2,9 +2,11 @@
  * The proxy as an engine. PostgreSQL's own engine asks the servers for their positions. But the proxy has no pool: each
  * client has its own sockets. So the core gets a ticket in place of a connection, and the client brings the socket.
  */
+
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../core/cluster/cluster.ts'
 import type { Engine, EngineNode, LatestAnswer, Lease, ShownCommits } from '../../core/execution/engine.ts'
+import type { ExpectedPart } from '../../core/execution/log-part.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Observation } from '../../core/position/timeline.ts'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'
@@ -132,6 +134,10 @@ export class ProxyNode implements EngineNode<SocketLease> {
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
     return this.own.latest(timeoutMs)
+  }
+
+  latestWithLog(timeoutMs: number, expected: ExpectedPart): Promise<LatestAnswer> {
+    return this.own.latestWithLog(timeoutMs, expected)
   }
 
   shownCommits(since: LatestAnswer, timeoutMs: number): Promise<ShownCommits> {

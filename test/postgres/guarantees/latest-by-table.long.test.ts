@@ -353,6 +353,43 @@ describe('without the option', () => {
   })
 })
 
+describe('the position query brings the log along', () => {
+  /** The prepared statements on the connection for position queries, with the number of their runs. */
+  async function runsOf(db: Tidemark): Promise<Record<string, number>> {
+    const text = 'SELECT name, (generic_plans + custom_plans)::int AS runs FROM pg_prepared_statements'
+    const node = partsOf(db).core.nodes.find(({ node }) => node.role === 'primary')
+    const { rows } = await node.forLatest(20_000, lease => lease.connection.query(text))
+    return Object.fromEntries(rows.map(({ name, runs }) => [name, runs]))
+  }
+
+  test('so a commit costs no further round trip', async () => {
+    const { db } = await open()
+    await pauseWithMarks(db, 'quiet')
+    const before = await runsOf(db)
+    for (let commit = 0; commit < 10; commit++) {
+      await outsider.query('INSERT INTO busy VALUES (1)')
+      await expectOnReplica(db, 'quiet')
+    }
+
+    const after = await runsOf(db)
+    expect(after.tidemark_log).toBe(before.tidemark_log)
+    expect(after.tidemark_latest_with_log).toBeGreaterThanOrEqual(10)
+    await expectCurrent(db, 'busy')
+  })
+
+  test('and still answers when the right has been taken away', async () => {
+    const { db, warnings } = await open()
+    await pauseWithMarks(db, 'quiet')
+    await outsider.query('REVOKE tidemark_log_caller FROM app')
+    onTestFinished(async () => void (await outsider.query('GRANT tidemark_log_caller TO app')))
+    await outsider.query('INSERT INTO busy VALUES (1)')
+
+    expect(await partsOf(db).core.executor.positions.latest()).toBeDefined()
+    expect(warnings).toEqual([expect.stringMatching(/could not be read \(permission denied/)])
+    await expectCurrent(db, 'busy')
+  })
+})
+
 describe('the right', () => {
   test('is left out with a notice where it cannot be given, unless --tables insists', async () => {
     const stranger = await connect(urlOf('primary', 'stranger'))

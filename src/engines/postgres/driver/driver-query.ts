@@ -65,7 +65,7 @@ export interface Wire {
   readonly parsedStatements: Record<string, string | undefined>
   close(message: { readonly type: 'S'; readonly name: string }): void
   parse(message: { readonly name: string; readonly text: string }): void
-  bind(message: { readonly statement: string }): void
+  bind(message: { readonly statement: string; readonly values?: readonly string[] | undefined }): void
   describe(message: { readonly type: 'P' }): void
   execute(message: object): void
   sync(): void

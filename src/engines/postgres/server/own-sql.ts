@@ -4,10 +4,12 @@ export interface Column {
   readonly dataTypeID?: number
 }
 
-/** A statement of Tidemark's own. It has no parameters. With a `name`, each connection prepares it once. */
+/** A statement of Tidemark's own. With a `name`, each connection prepares it once. */
 export interface OwnSql {
   readonly text: string
   readonly name?: string
   /** The columns of its rows. Default: the server describes them. */
   readonly columns?: readonly Column[]
+  /** Its parameters. Only a prepared statement may have any, and only where the driver's class `Query` is used. */
+  readonly values?: string[]
 }

@@ -17,7 +17,7 @@
  * **An ACCESS EXCLUSIVE lock counts as a change of its table,** and the end of its transaction as a commit, even after a rollback. A replica
  * holds or awaits that lock until it has applied this end, so a read would wait there for as long as the replica lags.
  */
-import type { LogAnswer, LogRequest } from '../../../../core/execution/engine.ts'
+import type { LatestAnswer, LogAnswer, LogRequest } from '../../../../core/execution/engine.ts'
 import { type LogRecord, LogUnavailable } from '../../../../core/execution/log-part.ts'
 import type { Observation } from '../../../../core/position/timeline.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
@@ -28,16 +28,10 @@ import { FILES_QUERY, type FileRow, isNameless, TableFiles } from '../../server/
 import { dropEnded, endedBetween, idsFrom, parseSnapshot, type Snapshot } from '../../server/wal/transaction-snapshot.ts'
 import type { OwnLease } from '../application/lease.ts'
 import { runInternalQuery } from './latest-query.ts'
+import { HAS_OTHER_STORAGE, PART, type PartRow, partIn } from './log-query.ts'
 
-/** Whether a table may be stored otherwise than as a heap. Its changes need not be in the log in a form that is known here. */
-const HAS_OTHER_STORAGE = `EXISTS (SELECT FROM pg_catalog.pg_am
-  WHERE amtype OPERATOR(pg_catalog.=) 't' AND amname OPERATOR(pg_catalog.<>) 'heap')`
 /** `age` counts from the next transaction id, and uses none up. */
 const BEGINNING = `${MAY_READ_LOG} AS may_read, ${HAS_OTHER_STORAGE} AS has_other_storage, pg_catalog.age('3'::pg_catalog.xid) AS age`
-/** The server's own clock is used, since a busy event loop would make each call look expensive. */
-const ELAPSED_MS = `pg_catalog.date_part('milliseconds',
-  pg_catalog.timestamptz_mi(pg_catalog.clock_timestamp(), pg_catalog.statement_timestamp()))`
-const PART = `c.read_to::text, c.decoded, c.records, ${HAS_OTHER_STORAGE} AS has_other_storage, ${ELAPSED_MS} AS elapsed_ms`
 /** What any statement costs the server, besides the time that it can measure itself. Milliseconds. */
 const STATEMENT_MS = 0.15
 
@@ -49,14 +43,6 @@ interface BeginningRow extends PositionRow {
   readonly may_read: boolean
   readonly has_other_storage: boolean
   readonly age: number
-}
-
-interface ChangesRow extends PositionRow {
-  readonly has_other_storage: boolean
-  readonly read_to: string
-  readonly decoded: number
-  readonly records: string | null
-  readonly elapsed_ms: number
 }
 
 /** A part of the log, as the function of `table-log-grants.ts` gives it: each line is split into its words. */
@@ -92,7 +78,9 @@ export class TableLog {
    */
   read(lease: OwnLease, { from, isFirst, answer, previous }: LogRequest): Promise<LogAnswer | LogUnavailable> {
     const snapshot = parseSnapshot(answer.ended!)
-    return isFirst ? this.#begin(lease, from, snapshot) : this.#goOn(lease, from, parseSnapshot(previous!.ended!), snapshot)
+    return isFirst
+      ? this.#begin(lease, from, snapshot)
+      : this.#goOn(lease, from, answer, parseSnapshot(previous!.ended!), snapshot)
   }
 
   /**
@@ -116,8 +104,9 @@ export class TableLog {
   }
 
   /** Changes nothing until its last query has answered, since a failed call may be repeated on another connection. */
-  async #goOn(lease: OwnLease, from: bigint, before: Snapshot, snapshot: Snapshot): Promise<LogAnswer> {
-    let part = await this.#lines(lease, from)
+  async #goOn(lease: OwnLease, from: bigint, answer: LatestAnswer, before: Snapshot, snapshot: Snapshot): Promise<LogAnswer> {
+    const brought = partIn(answer, from)
+    let part = brought === undefined ? await this.#lines(lease, from) : linesIn(brought, answer.seen)
     const files = part.lines.flatMap(([kind, , file = '?']) =>
       (kind === 'change' || kind === 'lock') && file !== '?' ? [file] : [],
     )
@@ -171,11 +160,10 @@ export class TableLog {
   }
 
   async #lines(lease: OwnLease, from: bigint): Promise<Lines> {
-    const { row, seen } = await this.#query<ChangesRow>(lease, 'tidemark_log', PART, `, ${CHANGES}($1) c`, [formatLsn(from)])
-    if (row.has_other_storage) throw new Error(OTHER_STORAGE)
-
-    const lines = linesOf(row.records)
-    return { seen, to: parseLsn(row.read_to), decoded: Number(row.decoded), busyMs: STATEMENT_MS + Number(row.elapsed_ms), lines }
+    const { row, seen } = await this.#query<PositionRow & PartRow>(lease, 'tidemark_log', PART, `, ${CHANGES}($1) c`, [
+      formatLsn(from),
+    ])
+    return linesIn(row, seen)
   }
 
   /** Asks for `columns`, and in the same statement which server answers: through a pooler it may be another one by now. */
@@ -189,6 +177,13 @@ export class TableLog {
     )
     return { row: row!, seen: observationOf(row!, lease.identity, sentAt, this.#clock.now()) }
   }
+}
+
+function linesIn(row: PartRow, seen: Observation): Lines {
+  if (row.has_other_storage) throw new Error(OTHER_STORAGE)
+
+  const lines = linesOf(row.records)
+  return { seen, to: parseLsn(row.read_to), decoded: Number(row.decoded), busyMs: STATEMENT_MS + Number(row.elapsed_ms), lines }
 }
 
 /** Throws if two servers have answered, as they can through a pooler. */
