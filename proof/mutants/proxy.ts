@@ -210,7 +210,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/state/prepared-statements.ts', [
     [
       'late-copy-reads-literals-anew',
-      'prepared && writes !== undefined ?',
+      'prepared && isPrimary ?',
       'false ?',
       absent('a statement that only a replica has keeps its literals if its table was locked during a SET: in a transaction'),
     ],
@@ -219,6 +219,14 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'isInTransaction = primary.status !== STATUS.idle',
       'isInTransaction = false',
       absent('a statement that only a replica has spares a transaction that has read'),
+    ],
+    [
+      'placeholder-is-run',
+      'connection.unwanted.add(name)',
+      '',
+      absent(
+        'a statement that only a replica has fails in a transaction that has written, if SQL runs it after a Parse of its name',
+      ),
     ],
     ['primary-never-catches-up', 'this.#away.size > 0', 'false', absent('a statement that only a replica has is listed')],
   ]),

@@ -107,6 +107,7 @@ describe('a statement that only a replica has', () => {
   const freshItems = () => cluster.query('primary', 'drop table if exists items; create table items as select 1 as n')
   const bind = (name: string) => [...run(name, '1'), SYNC]
   const write = extended('insert into notes values (1)')
+  const again = [parse('s', READ), SYNC]
   const pin = [query('begin isolation level repeatable read')]
   const begun = [[query('begin')], [query(READ)]]
   const LOSE = "select pg_terminate_backend(pid) from pg_stat_activity where query like 'select * from items%'"
@@ -123,6 +124,8 @@ describe('a statement that only a replica has', () => {
     ['fails alone without its table', 's', 'drop table items', [[query('select 1')], bind('s'), pin, [query('deallocate s')]]],
     ['is run by EXECUTE after a replica read', 's', '', [...begun, [query('execute s(1)')], [query('commit')]]],
     ['spares a transaction that has read', 's', 'drop table items', [...begun, [...write, SYNC], [query('rollback')]]],
+    ['keeps its name without its table', 's', 'drop table items', [again, bind('s'), again, pin, again, [query('rollback')]]],
+    ['lets a broken Parse of its name fail first', 's', 'drop table items', [[parse('s', 'table missing'), SYNC], bind('s')]],
     ['outlives its connection there', 's', LOSE, [bind('s'), pin, bind('s')]],
   ])('%s', async (_, name, change, trips) => {
     await freshItems()
@@ -131,6 +134,27 @@ describe('a statement that only a replica has', () => {
     const client = await preparedAway(name, ITEMS)
     await cluster.query(change === LOSE ? 'replica-1' : 'primary', change || 'select')
     expect(await answersOf(client, trips)).toEqual(await answersOf(direct, trips))
+  })
+
+  test.each<[string, Trips]>([
+    ['by the protocol', [bind('s')]],
+    ['by SQL', [[query('execute s(1)')]]],
+  ])('still runs after a Parse of its name during a migration: %s', async (_, trips) => {
+    await freshItems()
+    const client = await preparedAway('s', ITEMS)
+    await cluster.query('primary', 'alter table items rename to hidden')
+    expect(await answersOf(client, [again])).toEqual(['E ERROR 42P05', 'Z I'])
+
+    await cluster.query('primary', 'alter table hidden rename to items')
+    expect(await answersOf(client, trips)).toContain('D 1')
+  })
+
+  test('fails in a transaction that has written, if SQL runs it after a Parse of its name', async () => {
+    await freshItems()
+    const client = await preparedAway('s', ITEMS)
+    await cluster.query('primary', 'drop table items')
+    await answersOf(client, [pin, [...write, SYNC], [query('savepoint a')], again, [query('rollback to a')]])
+    expect(await client.query('execute s')).toEqual(['E ERROR 26000', 'Z E'])
   })
 
   test('keeps the types of its parameters on the primary', async () => {

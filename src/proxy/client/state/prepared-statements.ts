@@ -14,6 +14,7 @@
 
 import type { ServerConnection } from '../../backend/server-connection.ts'
 import { type Prepared, WireStep } from '../../backend/step.ts'
+import { UNKNOWN } from '../../sql/shape.ts'
 import * as wire from '../../wire/index.ts'
 import { FRONT, STATUS } from '../../wire/index.ts'
 import { OWN_STATEMENT } from './prepared-query.ts'
@@ -23,6 +24,9 @@ import { withSettings } from './with-settings.ts'
 
 /** `null` is there for `transform_null_equals`. */
 const LITERAL = /'|\P{ASCII}|\bnull\b/iu
+
+/** An empty statement that only takes a name, for one request. */
+const PLACEHOLDER: Prepared = { bytes: Buffer.alloc(0), shape: UNKNOWN }
 
 /** Whether a Parse of the statement means now what it meant. `dialect`: see `SessionState`. */
 export function meansTheSame({ shape: { text }, dialect: then }: Prepared, dialect: number): boolean {
@@ -101,7 +105,10 @@ export class PreparedStatements {
   /** SQL may name any statement, also one whose {@link handOver} has failed. */
   #noteSql({ expected }: ServerConnection): void {
     this.usesSql = true
-    for (const name of this.#known.keys()) if (name !== '' && !expected.prepared.has(name)) this.#away.add(name)
+    for (const name of this.#known.keys()) {
+      const copy = expected.prepared.get(name)
+      if (name !== '' && (copy === undefined || copy === PLACEHOLDER)) this.#away.add(name)
+    }
   }
 
   /** Whether the request ends a statement that later requests would still need here, if an error makes the server skip that. */
@@ -125,9 +132,8 @@ export class PreparedStatements {
       const { name, type } = step
       if (name !== undefined && type !== FRONT.query && !hasName(seen, name)) {
         seen = withName(seen, name)
-        // A Parse must find its name free or taken, as the client has left it.
-        const isNamedParse = type === FRONT.parse && name !== ''
-        if (!step.isChange || isNamedParse) this.#copy(steps, connection, name, !step.isChange)
+        if (!step.isChange) this.#copy(steps, connection, name)
+        else if (type === FRONT.parse && name !== '') this.#matchName(steps, connection, name)
       }
 
       steps.push(step)
@@ -136,11 +142,14 @@ export class PreparedStatements {
     return steps.length === request.length ? request : steps
   }
 
-  /** Closes the server's copies of statements that the client has ended elsewhere. */
+  /** Closes the server's copies of statements that the client has ended elsewhere, and its placeholders. */
   #closeUnwanted(steps: WireStep[], connection: ServerConnection): void {
     if (connection.unwanted.size === 0 || connection.expected.isOpen) return
 
-    for (const name of connection.unwanted) if (!this.#known.has(name)) this.#copy(steps, connection, name)
+    for (const name of connection.unwanted) {
+      if (!this.#known.has(name)) this.#copy(steps, connection, name)
+      else if (connection.expected.prepared.get(name) === PLACEHOLDER) steps.push(...copyOf(name, undefined))
+    }
     connection.unwanted.clear()
   }
 
@@ -196,18 +205,42 @@ export class PreparedStatements {
     return named.every(([, { columns }], at) => columns === copies[at]!.columns)
   }
 
+  /**
+   * Lets a Parse find its name free or taken, as the client has left it. PostgreSQL analyses the new text, then checks the name,
+   * and never looks at the old statement. A copy of that could fail after a migration, so a placeholder takes the name.
+   *
+   * Nothing runs the placeholder. The Parse fails, so the server skips the rest of its request. The next request waits for that
+   * answer ({@link mayOutlive}), and begins by closing the placeholder.
+   */
+  #matchName(steps: WireStep[], connection: ServerConnection, name: string): void {
+    if (this.#matches(connection, name)) return
+
+    steps.push(...copyOf(name, undefined))
+    if (!this.#known.has(name)) return
+
+    steps.push(WireStep.hidden(wire.parse(name, ''), name, PLACEHOLDER))
+    connection.unwanted.add(name)
+  }
+
   /** Makes the server's statement of this name the client's. */
-  #copy(steps: WireStep[], { expected, writes, isPooled }: ServerConnection, name: string, isUsed = false): void {
+  #copy(steps: WireStep[], connection: ServerConnection, name: string): void {
+    if (this.#matches(connection, name)) return
+
+    const prepared = this.#known.get(name)
+    const isPrimary = connection.writes !== undefined
+    steps.push(...copyOf(name, prepared, prepared && isPrimary ? this.#readBy.get(prepared) : undefined))
+    // A replica's answer is held back, so nothing has to wait there.
+    steps.at(-1)!.isGuard = isPrimary && prepared?.columns !== undefined
+  }
+
+  /** Whether the server has the client's statement of this name, or neither has one. */
+  #matches({ expected, isPooled }: ServerConnection, name: string): boolean {
     const prepared = this.#known.get(name)
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
     // The proxy splits the requests of its own statements, so a pooler may have prepared this one in another session.
     if (isPooled && prepared?.shape.isOwn) expected.disown(name)
     // A hidden step that is in flight may be skipped after an error. Then it must come again.
-    if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return
-
-    steps.push(...copyOf(name, prepared, prepared && writes !== undefined ? this.#readBy.get(prepared) : undefined))
-    // A replica's answer is held back, so nothing has to wait there.
-    steps.at(-1)!.isGuard = isUsed && writes !== undefined && prepared?.columns !== undefined
+    return changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden
   }
 }
 
