@@ -21,6 +21,12 @@ export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
       ofHidden('of computed SQL does not reach the next job, while a setting and a lock continue'),
     ],
     [
+      'tenant-stays-beside-lock',
+      'needsReset: true',
+      'needsReset: false',
+      ofHidden('in a pool of one ends, while a lock and a setting outlast a DO block'),
+    ],
+    [
       'hidden-tenant-outlasts-transaction',
       'if (this.#earlier?.mayHideTenant)',
       'if (false)',
@@ -69,6 +75,14 @@ export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
       'if (!isFinal) this.lose(',
       'if (false) this.lose(',
       ofCallers('work after the response is refused if it lacks the tenant or the lock of its request, but may still unlock'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/connections/postgres-node.ts', [
+    [
+      'own-probe-ends-lock',
+      'this.waitingCount > this.#connections.probeCount',
+      'this.waitingCount > 0',
+      ofOtherWork("a lock in a pool of one outlasts Tidemark's own look at a setting"),
     ],
   ]),
   ...mutantsOf('src/engines/sql/state/callers.ts', [

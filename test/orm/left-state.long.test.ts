@@ -324,6 +324,15 @@ function testOtherWork(servers: Servers): void {
     expect(values.map(Number)).toEqual([1, 1, 1])
   })
 
+  test("a lock in a pool of one outlasts Tidemark's own look at a setting", async () => {
+    const { send } = open(servers, {}, 1)
+    for (const text of [texts.lock, texts.tenant]) await send(text)
+
+    // Longer than a connection rests while others wait for it.
+    await sleep(300)
+    expect([await locks(), Number(await send(texts.unlock))]).toEqual([1, 1])
+  })
+
   test("the state ends with the pool's idle time", async () => {
     const pool = servers.engine === 'postgres' ? { idleTimeoutMillis: 50 } : { maxIdle: 1, idleTimeout: 50 }
     const { send } = open(servers, { pool })
@@ -374,6 +383,8 @@ function testHiddenTenants(servers: Servers): void {
       expect(await send(text, texts.tenant)).toBe('a')
     })
   })
+
+  if (servers.engine === 'postgres') describe('in a pool of one', () => testPoolOfOne(servers))
 
   test('of a procedure that then takes a lock gets the next statement refused', async () => {
     const { send } = open(servers)
@@ -426,6 +437,49 @@ function testHiddenTenants(servers: Servers): void {
         }, 'the lock stays')
       })
     await expect.poll(locks).toBe(0)
+  })
+}
+
+function testPoolOfOne(servers: Servers): void {
+  const texts = SQL.postgres
+  const locks = async () => (await servers.cluster.query('primary', texts.locks))[0]!.value
+
+  test.for([
+    ['a DO block', [`DO $$ BEGIN PERFORM run('S' || 'ET app.tenant = a'); END $$`]],
+    ['a write to a new table', ['BEGIN', 'CREATE TABLE fresh (n int)', 'INSERT INTO fresh VALUES (1)', 'COMMIT']],
+    ['a trigger', ['INSERT INTO visits VALUES (1)']],
+  ] as const)('ends, while a lock and a setting outlast %s', async ([, script]) => {
+    const { db, send, onPool } = open(servers, {}, 1)
+    for (const text of [texts.setZone, texts.lock, texts.lock, ...script]) await send(text)
+
+    expect([await onPool(texts.tenant), await send(texts.zone), await locks()]).toEqual([null, '17', 1])
+    expect([await send(texts.unlock), await locks()]).toEqual([true, 1])
+    expect([await send(texts.unlock), await locks()]).toEqual([true, 0])
+
+    await send(texts.resetZone)
+    await expectOffloaded(db)
+  })
+
+  test.for(['db.pool', "the application's pool"])('gives way to the listeners of %s, while a lock continues', async owner => {
+    const own = owner === 'db.pool' ? undefined : new pg.Pool({ ...servers.login(), max: 1 })
+    onTestFinished(() => own?.end())
+    const { db, send } = open(servers, { replicas: [], ...(own && { primary: own }) }, 1)
+    const pool = (own ?? db.pool) as EventEmitter
+    pool.on('connect', client => client.query(texts.setZone))
+    for (const text of [texts.lock, texts.computedTenant]) await send(text)
+
+    pool.once('acquire', client => client.query(texts.setTenant('b')))
+    expect([await send(texts.tenant), await send(texts.zone), await locks()]).toEqual(['b', '17', 1])
+    await send(texts.unlock)
+  })
+
+  test('does not reach a request that needs the connection, and neither does the lock', async () => {
+    const { send } = open(servers, { replicas: [] }, 1)
+    const inRequest = await startRequests()
+    for (const text of [texts.lock, texts.computedTenant]) await send(text)
+
+    expect([await inRequest(() => send(texts.tenant)), await locks()]).toEqual([null, 0])
+    await expect(send('SELECT 1')).rejects.toMatchObject(REFUSAL)
   })
 }
 

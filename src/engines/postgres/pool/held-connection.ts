@@ -83,8 +83,15 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   get isWanted(): boolean {
-    const separate = this.target.separate.find(separatePoolOf(this.lease.connection))
-    return separate ? separate.waitingCount > 0 : this.target.waitingCount > 0 && (this.target.node.freeConnections() ?? 0) <= 0
+    return this.target.hasQueueFor(this.lease.connection)
+  }
+
+  override get keepsLocksThroughReset(): boolean {
+    return this.lease.keepsLocksThroughReset === true
+  }
+
+  override async resetExceptLocks(): Promise<void> {
+    await this.lease.resetExceptLocks?.()
   }
 
   /** A plain pool would count the connection as idle. */

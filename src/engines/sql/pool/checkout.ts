@@ -214,6 +214,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Takes a connection, and enters the state for it. `plain`: the transaction that begins there, if it lacks READ ONLY. */
   async holdConnection(scope: Scope, options: HoldOptions = NO_OPTIONS, plain?: PlainTransaction<T>): Promise<C> {
+    const resetting = this.own.resetConnection()
+    if (resetting !== undefined) await resetting
     if (this.continueOnConnection()) return this.#connection
 
     let connection: C

@@ -124,6 +124,16 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Emits `release` and `acquire` when the connection passes to the next checkout, because a listener may set that one's tenant. */
   abstract announceNextUser(): void
 
+  /** Whether it is the only connection of its pool, and {@link resetExceptLocks} works on it. */
+  get keepsLocksThroughReset(): boolean {
+    return false
+  }
+
+  /** Removes all state but advisory locks, outside a transaction. If that fails, closes the connection. Never rejects. */
+  async resetExceptLocks(): Promise<void> {
+    this.cut()
+  }
+
   get inTransaction(): boolean {
     return this.transaction.isOpen
   }

@@ -75,6 +75,9 @@ function prepare<T extends SqlTypes>(
 
 /** Takes over all state that the caller has left. Returns a promise if statements must make a part of it again. */
 function takeOver<T extends SqlTypes>(client: Client<T>): Promise<void> | undefined {
+  const resetting = client.own.resetConnection()
+  if (resetting !== undefined) return resetting.then(() => takeOver(client))
+
   client.continueOnConnection()
   const repeated = client.own.takeRepeated()
   return repeated === undefined ? undefined : repeat(client, repeated)

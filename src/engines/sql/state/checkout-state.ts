@@ -6,7 +6,8 @@
  * - A tenant's state never continues where the caller may be the jobs of several tenants. Their calls look just like a script's. If
  *   checkouts are known to set a tenant in this way and then use it, the state is dropped. Otherwise it counts as lost.
  * - A reset removes everything. So if a job's state must go, the state that the checkout has continued is lost too. Only settings can
- *   be made again, and a lock can stay on a connection that runs nothing but unlocks from then on.
+ *   be made again, and a lock can stay on a connection that runs nothing but unlocks from then on. A pool of one has no
+ *   other connection for the work, so PostgreSQL's reset spares the lock there. MySQL has no such reset.
  * - A trigger, a view or computed SQL may set a tenant, too (`hidden-state.ts`). Most do not, so in an open transaction that reset
  *   waits for the transaction's end, unless the code is known to make a setting.
  */
@@ -58,6 +59,7 @@ export class CheckoutState<T extends SqlTypes> {
   readonly #earlier: Left | undefined
   /** What the checkout has not taken over yet from the earlier one. */
   #pending: 'all' | 'repeated' | undefined
+  #needsReset = false
   #loss: Loss | undefined
   /** All state that the checkout has, and the part that it has made itself. Most checkouts need neither. */
   #names: Map<string, number> | undefined
@@ -82,6 +84,7 @@ export class CheckoutState<T extends SqlTypes> {
 
     this.#earlier = statements.left.take(caller, isForUnlock)
     this.#pending = this.#earlier && 'all'
+    this.#needsReset = this.#earlier?.needsReset === true
     this.#loss = statements.left.lossOf(caller)
     this.#names = this.#earlier && new Map(this.#earlier.names)
     this.#repeated = this.#earlier?.repeated
@@ -93,6 +96,14 @@ export class CheckoutState<T extends SqlTypes> {
   /** Whether nothing that the checkout does can stay with its caller any more. */
   get isSettled(): boolean {
     return this.#caller === undefined || (this.#isUsed && this.#earlier === undefined)
+  }
+
+  /** Call it in the client's queue, before {@link takeConnection}. Returns a promise, once, if a job's state must go first. */
+  resetConnection(): Promise<void> | undefined {
+    if (!this.#needsReset) return undefined
+
+    this.#needsReset = false
+    return this.#earlier?.connection?.resetExceptLocks()
   }
 
   /** Returns the earlier checkout's connection, once. */
@@ -225,16 +236,16 @@ export class CheckoutState<T extends SqlTypes> {
   }
 
   /** Moves the continued settings from `names` to a record without a connection, whose next checkout makes them again. */
-  #repeatSettings(caller: Caller, earlier: Left, names: Map<string, number>, own: readonly string[]): void {
+  #takeSettings(earlier: Left, names: Map<string, number>, own: readonly string[]): Left | undefined {
     const kept = new Map(names.entries().filter(([name]) => isRepeatable(name) && !own.includes(name)))
     // The job's own settings end here, so it does not matter if they cannot be repeated.
     const continued = this.#hasEndedSetting ? undefined : earlier.settings
     const settings = this.#settings?.filter(each => !this.#ownSettings.includes(each)) ?? continued
-    if (kept.size === 0 || settings === undefined) return
+    if (kept.size === 0 || settings === undefined) return undefined
 
     for (const name of kept.keys()) names.delete(name)
     const again = { names: kept, connection: undefined, repeated: settings, settings, locks: NO_STATEMENTS }
-    this.#statements.left.keep(caller, { ...earlier, ...again, wasUsed: true, mayHideTenant: false })
+    return { ...earlier, ...again, wasUsed: true, mayHideTenant: false }
   }
 
   #noteHidden(text: string | undefined): void {
@@ -358,10 +369,13 @@ export class CheckoutState<T extends SqlTypes> {
     const { left } = this.#statements
     const earlier = this.#earlier
     const isIdle = connection?.inTransaction === false
-    if (earlier !== undefined && isIdle && this.#isAmongJobs) this.#repeatSettings(caller, earlier, names, own)
+    const settings = earlier !== undefined && isIdle && this.#isAmongJobs ? this.#takeSettings(earlier, names, own) : undefined
 
     const locks = earlier?.names.has(LOCK) && isIdle ? names.get(LOCK) : undefined
     if (locks !== undefined) names.delete(LOCK)
+
+    const staysInUse = locks !== undefined && this.#isAmongJobs && connection?.keepsLocksThroughReset === true
+    if (settings !== undefined && !staysInUse) left.keep(caller, settings)
 
     const groups = Map.groupBy(names.keys(), name => own.includes(name) && !earlier?.names.has(name))
     for (const [isNew, group] of groups) {
@@ -372,6 +386,10 @@ export class CheckoutState<T extends SqlTypes> {
     }
 
     if (earlier === undefined || locks === undefined) return undefined
-    return { ...earlier, names: new Map([[LOCK, locks]]), connection, repeated: [], isFor: 'unlocks' }
+    if (!staysInUse) return { ...earlier, names: new Map([[LOCK, locks]]), connection, repeated: [], isFor: 'unlocks' }
+
+    const repeated = settings?.repeated ?? NO_STATEMENTS
+    const kept = { names: new Map(settings?.names).set(LOCK, locks), connection, repeated, settings: repeated }
+    return { ...earlier, ...kept, wasUsed: true, mayHideTenant: false, needsReset: true }
   }
 }

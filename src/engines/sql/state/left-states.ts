@@ -33,6 +33,8 @@ export interface LeftConnection {
   readonly inTransaction: boolean
   readonly isClosed: boolean
   readonly isWanted: boolean
+  readonly keepsLocksThroughReset: boolean
+  resetExceptLocks(): Promise<void>
   rest(giveUp: () => void): void
   wake(): void
   release(discard: boolean): void
@@ -60,6 +62,8 @@ export interface Left {
   readonly wasUsed: boolean
   /** Whether a statement of its open transaction may have set a tenant unseen: see `hidden-state.ts`. */
   readonly mayHideTenant: boolean
+  /** Whether the connection must lose all state but its locks before the next statement. Default false. */
+  readonly needsReset?: boolean
   /** `unlocks`: the connection has a lock, but also a tenant that no other statement may get. `session`: it has this session's tenant. */
   readonly isFor: 'all' | 'session' | 'unlocks'
 }

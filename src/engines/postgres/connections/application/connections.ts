@@ -80,6 +80,7 @@ export class Connections {
   readonly #leased = new Set<PooledLease>()
   readonly #resets: Resets
   readonly #reuse: ReuseRules
+  #probeCount = 0
   #isClosing = false
   #announcedAt: number | undefined
   readonly #early = new EarlyConnection()
@@ -146,6 +147,11 @@ export class Connections {
   get freeCount(): number {
     const { pool } = this
     return pool.idleCount + this.#idle.size + pool.options.max - pool.totalCount - pool.waitingCount
+  }
+
+  /** How many requests of {@link acquireForProbe} have no answer yet. */
+  get probeCount(): number {
+    return this.#probeCount
   }
 
   /** Whether the pool would open a new connection for the next caller. */
@@ -228,6 +234,15 @@ export class Connections {
     for (let idle = this.pool.idleCount - this.pool.waitingCount; idle > 0; idle--) {
       this.pool.connect((_, connection) => connection?.release(true))
     }
+  }
+
+  /** As {@link acquire}, for a query of Tidemark's own. That is no reason to end the state which a caller has left. */
+  acquireForProbe(callback: LeaseCallback<PooledLease>): void {
+    this.#probeCount++
+    this.acquire((error, lease) => {
+      this.#probeCount--
+      callback(error, lease)
+    })
   }
 
   /** Calls back with a checked connection, or with the driver's error when there is none within the deadline. */
@@ -332,6 +347,15 @@ export class Connections {
     if (this.#ownsPool) lease.tag.idleSince = this.#clock.now()
     noteRelease(lease.connection)
     this.#resetOrKeep(lease, discard)
+  }
+
+  /** A larger pool sets a connection with a lock aside instead, which lets reads use replicas again. */
+  get keepsLocksThroughReset(): boolean {
+    return this.pool.options.max === 1 && this.#setUps.canRepeat
+  }
+
+  resetExceptLocks(connection: Connection): Promise<void> {
+    return inBackground(() => this.#resets.exceptLocks(connection))
   }
 
   /** Resets a connection that may have state, which then comes here again. A clean one is ready for its next user. */

@@ -46,6 +46,9 @@ export interface Lease extends EngineLease {
   usesSequences(use: SequenceUse): void
   /** To be called if the last statement's own request has reset the connection. A lease that a client keeps lacks this. */
   wasReset?(rows: readonly unknown[]): void
+  /** See the members of `SqlHeldConnection` with these names. A lease that a client keeps lacks both. */
+  readonly keepsLocksThroughReset?: boolean
+  resetExceptLocks?(): Promise<void>
 }
 
 /** What Tidemark's position queries need of a connection. */
@@ -90,6 +93,8 @@ export interface Tag {
 interface Home {
   check(connection: Connection): Promise<Tag>
   release(lease: PooledLease, discard: boolean): void
+  readonly keepsLocksThroughReset: boolean
+  resetExceptLocks(connection: Connection): Promise<void>
 }
 
 export class PooledLease implements Lease {
@@ -157,6 +162,12 @@ export class PooledLease implements Lease {
     if (this.preparesCleanUp && !isCleanUpIntact(rows)) return
 
     this.isReset = this.connection.getTransactionStatus?.() === 'I' && noteReset(this.connection, rows).length === 0
+  }
+  get keepsLocksThroughReset(): boolean {
+    return this.tag.pooler === undefined && this.#home.keepsLocksThroughReset
+  }
+  resetExceptLocks(): Promise<void> {
+    return this.#home.resetExceptLocks(this.connection)
   }
   lend(pipeline: boolean): void {
     // A connection with state may pass from one checkout to the next.

@@ -25,10 +25,19 @@ export async function resetDirect(connection: Connection, tag: { preparesCleanUp
 }
 
 /** Resets the connection, and then restores settings. If it rejects, the connection must be closed. */
-export async function resetConnection(connection: Connection, restoring: readonly string[] = []): Promise<void> {
-  const rows = await sendReset(connection, planReset(restoring, lastingStateOf(connection)))
+export async function resetConnection(
+  connection: Connection,
+  restoring: readonly string[] = [],
+  lasting = lastingStateOf(connection),
+): Promise<void> {
+  const rows = await sendReset(connection, planReset(restoring, lasting))
   if (rows === undefined) throw new Error('the connection could not be reset')
   await finishReset(connection, rows)
+}
+
+/** As {@link resetConnection}, but all advisory locks stay. */
+export function resetExceptLocks(connection: Connection): Promise<void> {
+  return resetConnection(connection, [], { listen: lastingStateOf(connection)?.listen ?? [], unlock: [] })
 }
 
 /** Resolves to the list of prepared statements, or to `undefined` if the reset has failed. */

@@ -12,7 +12,7 @@ import { holdLocksOnce, keepLastingState, queryLastingState, withNotificationsHe
 import type { PooledLease, Tag } from './lease.ts'
 import { renewClient } from './lent-client.ts'
 import { resetPooled } from './pooled-reset.ts'
-import { resetDirect } from './reset-connection.ts'
+import { resetDirect, resetExceptLocks } from './reset-connection.ts'
 import type { SetUps } from './set-up.ts'
 
 /** A caller waits at most this long for a reset. It may hang on a lock, which is not the caller's concern (rule 11). */
@@ -72,6 +72,21 @@ export class Resets {
       this.endWait()
     })
     this.#running.add(reset)
+  }
+
+  /**
+   * Resets a direct connection that stays with its caller, except for its advisory locks. Closes it if that fails or takes too
+   * long. A setup that takes a lock then holds it once more, until the next full reset.
+   */
+  async exceptLocks(connection: Connection): Promise<void> {
+    const result = await settleWithin(this.#clock, this.#timeoutMs, async () => {
+      await resetExceptLocks(connection)
+      await withNotificationsHeld(connection, async () => {
+        renewClient(connection)
+        if (!this.#setUps.isEmpty) await this.#setUps.repeat(connection)
+      })
+    })
+    if (!('value' in result)) destroy(connection)
   }
 
   /** Calls `goOn` once: when a reset has ended, when that takes too long, or at {@link endWait}. */

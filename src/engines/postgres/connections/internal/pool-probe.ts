@@ -56,7 +56,7 @@ export class PoolProbe {
   /** Runs `work` on a connection of the pool. Closes the connection if `work` fails or is late, and with `discard`. */
   async onLease<T>(work: (lease: Lease) => Promise<T>, discard = false): Promise<T> {
     const lease = await new Promise<Lease>((resolve, reject) => {
-      this.#connections.acquire((error, given) => (given === undefined ? reject(error) : resolve(given)))
+      this.#connections.acquireForProbe((error, given) => (given === undefined ? reject(error) : resolve(given)))
     })
 
     const limit = this.#clock.setTimer(() => destroy(lease.connection), this.#timeoutMs)
