@@ -9,6 +9,9 @@
  * - After a read, a statement that only asks for the time stays on the replica, which has the time of the real BEGIN. Later uses of
  *   the time are then no reason to move.
  * - The transaction's first read is remembered. The next transaction that begins with it moves before it reads.
+ *
+ * **What remains.** That first transaction gets the later time if it uses `now()` beside rows. Staying would not help: if the replica
+ * then falls behind, only the primary has the rows, and it has no transaction that began before the first read.
  */
 import type { SqlClassified, SqlStatement } from '../statement/classified.ts'
 
