@@ -9,12 +9,13 @@
  *
  * - at once, if another connection to the address has reached another server;
  * - after longer and longer pauses, while the node's answers make no sense: see {@link isInDoubt};
- * - after the same pauses, while a balanced address has led it to the primary, or to a server that is far behind;
+ * - after the same pauses, while a balanced address has led it to the primary, or to a server that is far behind or has a skewed clock;
  * - before a write is refused for want of a primary (`Monitor.reconnect`).
  *
  * While all is well, it keeps its connection. The pauses are partly random: all processes see a failover at once.
  */
 
+import { reachesSkewedServer } from '../node/clock-skew.ts'
 import { isUnfit } from '../node/known-servers.ts'
 import type { Node } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'
@@ -54,8 +55,7 @@ export class Renewal {
     // If another system answers at the primary's address, the other addresses may have moved with it.
     const isMissing = primary === undefined || (primary.health.reachable && !primary.usable)
     const takesNoWrites = !node.balanced && (isMissing || (node === primary && last.isReadOnly === true))
-    const { maxLagMs } = this.#cluster.lagLimits
-    const isMisled = node.balanced ? isUnfit(node.servers.get(last.incarnation), maxLagMs) : isInDoubt(node, this.#cluster)
+    const isMisled = node.balanced ? this.#isOnUnfitServer(last) : isInDoubt(node, this.#cluster)
     if (!takesNoWrites && !isMisled) {
       this.#since = undefined
       this.#pauseMs = SHORTEST_PAUSE_MS
@@ -79,6 +79,12 @@ export class Renewal {
     if (!this.#node.health.reachable || this.#node.balanced || now - this.#renewedAt < SHORTEST_PAUSE_MS) return false
     this.#renewedAt = now
     return true
+  }
+
+  #isOnUnfitServer(last: Observation): boolean {
+    const { primary, lagLimits } = this.#cluster
+    const server = this.#node.servers.get(last.incarnation)
+    return isUnfit(server, lagLimits.maxLagMs) || reachesSkewedServer(this.#node, primary, this.#clock.now(), last)
   }
 }
 

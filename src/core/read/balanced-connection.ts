@@ -6,17 +6,19 @@
  * a fence asks for no position.
  *
  * **The rule.** Before a read, its connection asks for the position, unless that server has answered lately. A connection
- * to the primary is closed. So is one to a server that is far behind, if the address is known to have a better one. While
- * it has none, only the monitor looks for one (`cluster/renewal.ts`).
+ * to the primary is closed. So is one to a server that is far behind, or whose clock cannot serve the read, if the address is
+ * known to have a better one. While it has none, only the monitor looks for one (`cluster/renewal.ts`).
  */
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
+import { hasServerOnTime, reachesSkewedServer } from '../node/clock-skew.ts'
 import { isUnfit } from '../node/known-servers.ts'
 import type { Node } from '../node/node.ts'
 import { type Rung, rulesOf } from '../routing/ladder.ts'
 import { Reroute } from '../routing/reroute.ts'
 import { settleWithin } from '../time/settle-within.ts'
 import type { Walk } from '../walk/walk.ts'
+import { logSkew } from './clock-check.ts'
 
 const POLL_EVERY_MS = 2_000
 /** One read opens no more new connections than this. */
@@ -24,7 +26,7 @@ const MAX_CLOSES = 3
 
 type Context<L extends Lease> = Pick<
   ExecutionContext<L, EngineNode<L>>,
-  'cluster' | 'clock' | 'nodes' | 'router' | 'pollTimeoutMs'
+  'cluster' | 'clock' | 'nodes' | 'router' | 'pollTimeoutMs' | 'log'
 >
 
 /** Asks the connection's server for its role and position, if that is due. A rejection has closed the connection. */
@@ -46,6 +48,22 @@ export function pollServerIfDue<L extends Lease>(
     server.polledAt = clock.now()
     throw new Reroute('new-incarnation', settled.cause)
   })
+}
+
+/** For a read that uses the time. Throws a `Reroute` if it has closed the connection. Otherwise `clock-check.ts` decides. */
+export function leaveIfSkewed<L extends Lease>(
+  walk: Walk,
+  node: Node,
+  connection: Pick<Lease, 'incarnation' | 'pooler' | 'release'>,
+  { clock, cluster, log }: Context<L>,
+): void {
+  const now = clock.now()
+  if (walk.reroutes >= MAX_CLOSES || !reachesSkewedServer(node, cluster.primary, now, connection)) return
+  if (!hasServerOnTime(node, cluster.primary, now, cluster.lagLimits.maxLagMs) || !node.servers.takeClose(now)) return
+
+  logSkew(log, node)
+  connection.release(true)
+  throw new Reroute('new-incarnation')
 }
 
 /** Throws a `Reroute` if the read should not run on this connection, and has then released it. */

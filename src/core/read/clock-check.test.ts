@@ -54,3 +54,17 @@ test.each([
 test('without latest, a distant replica serves with neither a poll nor a wait', async () => {
   expect((await checkOf(0, { isLatest: false, roundTripMs: 50 })).allows()).toBe(true)
 })
+
+test("behind a balanced address, the connection's server counts, but behind a pooler the worst one", () => {
+  const clock = new VirtualClock()
+  const cluster = newCluster([{ id: 'r', balanced: true }])
+  const times = { sentAt: clock.now(), receivedAt: clock.now() }
+  cluster.observe(cluster.node('p'), { ...answer('primary', 100, 0), ...times, wallClockMs: 0 })
+  for (const [incarnation, wallClockMs] of Object.entries({ slow: -500, right: 0 }))
+    cluster.noteServer(cluster.node('r'), { ...answer('replica', 100, 0), ...times, incarnation, wallClockMs })
+
+  const check = new ClockCheck({ cluster, clock, log: new OperatorLog('db', { warn() {} }, clock) }, true)
+  const connections = ['right', 'slow', 'unknown'].map(incarnation => ({ incarnation }))
+  expect(connections.map(connection => check.allows(cluster.node('r'), connection))).toEqual([true, false, false])
+  expect(check.allows(cluster.node('r'), { incarnation: 'right', pooler: {} })).toBe(false)
+})

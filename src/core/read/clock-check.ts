@@ -16,9 +16,10 @@
  *
  * **Known limit.** A clock that is set back is noticed by the next poll.
  */
+import type { OperatorLog } from '../events/operator-log.ts'
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
-import { clockOf, clockSkewOf, isTooSkewed, MAX_CLOCK_BEHIND_MS } from '../node/clock-skew.ts'
+import { clockOf, clockSkewOf, isTooSkewed, MAX_CLOCK_BEHIND_MS, type Reached } from '../node/clock-skew.ts'
 import type { Node } from '../node/node.ts'
 
 type Context = Pick<ExecutionContext<Lease, EngineNode<Lease>>, 'cluster' | 'clock' | 'monitor' | 'log'>
@@ -39,15 +40,15 @@ export class ClockCheck {
   }
 
   /** Whether the read may be sent to `replica` now. After a promise, which never rejects, the caller must ask again. */
-  allows(replica: Node): boolean | Promise<void> {
-    const { cluster, clock, monitor } = this.#context
+  allows(replica: Node, connection?: Reached): boolean | Promise<void> {
+    const { cluster, clock, monitor, log } = this.#context
     const { primary } = cluster
     if (primary === undefined) return true
 
     const now = clock.now()
-    const skewMs = clockSkewOf(replica, primary, now)
+    const skewMs = clockSkewOf(replica, primary, now, connection)
     if (isTooSkewed(skewMs)) {
-      this.#logSkew(replica)
+      logSkew(log, replica)
       return false
     }
 
@@ -62,18 +63,19 @@ export class ClockCheck {
   }
 
   /** As {@link allows}, but does the waiting itself. */
-  async untilAllowed(replica: Node): Promise<boolean> {
+  async untilAllowed(replica: Node, connection: Reached): Promise<boolean> {
     for (;;) {
-      const verdict = this.allows(replica)
+      const verdict = this.allows(replica, connection)
       if (typeof verdict === 'boolean') return verdict
       await verdict
     }
   }
+}
 
-  #logSkew({ id }: Node): void {
-    const message = `the clock of ${id} differs from the primary's, so it serves no transactions and no reads that use the current time. Synchronize the servers' clocks. \`tidemark status\` shows the difference`
-    this.#context.log.every(LOG_EVERY_MS, { kind: 'clock-skew', subject: id }, message)
-  }
+export function logSkew(log: OperatorLog, { id, balanced }: Node): void {
+  const server = balanced ? `a server behind ${id}` : id
+  const message = `the clock of ${server} differs from the primary's, so it serves no transactions and no reads that use the current time. Synchronize the servers' clocks. \`tidemark status\` shows the difference`
+  log.every(LOG_EVERY_MS, { kind: 'clock-skew', subject: id }, message)
 }
 
 /** An upper bound on how far the replica's clock is behind. 0 for an engine that reports no clocks. */

@@ -6,6 +6,8 @@
  */
 import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { AnsweredRead } from '../latest/held-commits.ts'
+import type { Reached } from '../node/clock-skew.ts'
+import type { Node } from '../node/node.ts'
 import { isForReplicasOnly } from '../routing/replicas-only.ts'
 import { Reroute } from '../routing/reroute.ts'
 import type { Pass } from '../seam/attempt.ts'
@@ -29,15 +31,17 @@ export class SameAnswer<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Returns why another server must serve, or `undefined` if the read may be sent. After a promise, the caller must ask again. */
-  beforeSend({ request }: Walk, { node, lease }: Pick<Pass<L>, 'node' | 'lease'>): Reroute | Promise<void> | undefined {
+  beforeSend(walk: Walk, { node, lease }: Pick<Pass<L>, 'node' | 'lease'>): Reroute | Promise<void> | undefined {
     const { context, latest } = this.#parts
     const { needs, options, isTransaction } = this.#read
     this.#unconfirmed = undefined
     this.#isAhead = false
     if (lease.writes !== undefined || node === context.cluster.primary) return undefined
-    if (needs.guarantee === 'eventual' || !context.cluster.writable || isForReplicasOnly(request)) return undefined
+    if (!this.#appliesTo(walk)) return undefined
 
-    const isOnTime = this.#clock?.allows(node) ?? true
+    // A caller with sockets of its own does not know its server yet, and calls `untilOnTime` later.
+    const isCheckedLater = node.balanced && options.serverBehind !== undefined
+    const isOnTime = isCheckedLater || (this.#clock?.allows(node, lease) ?? true)
     if (isOnTime !== true) return isOnTime || clockDiffers()
     if (!latest.heldCommits.concerns(needs.guarantee)) return undefined
 
@@ -45,6 +49,15 @@ export class SameAnswer<L extends Lease, N extends EngineNode<L>> {
     if (options.isStream || options.isCursor || latest.heldCommits.isAhead(node)) return aheadOfPrimary()
     if (!isTransaction) this.#unconfirmed = { node, incarnation: lease.incarnation, sentAt: context.clock.now() }
     return undefined
+  }
+
+  checksClock(walk: Walk): boolean {
+    return this.#clock !== undefined && this.#appliesTo(walk)
+  }
+
+  /** Resolves to whether the clock of the connection's server lets it serve. Never rejects. */
+  async untilOnTime(walk: Walk, node: Node, connection: Reached): Promise<boolean> {
+    return !this.checksClock(walk) || this.#clock!.untilAllowed(node, connection)
   }
 
   /** Returns a promise if the answer must wait for the primary. It never rejects. */
@@ -61,6 +74,10 @@ export class SameAnswer<L extends Lease, N extends EngineNode<L>> {
   /** Whether the answer must be discarded. */
   get isAhead(): boolean {
     return this.#isAhead
+  }
+
+  #appliesTo({ request }: Walk): boolean {
+    return this.#read.needs.guarantee !== 'eventual' && this.#parts.context.cluster.writable && !isForReplicasOnly(request)
   }
 }
 

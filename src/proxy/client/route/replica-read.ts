@@ -15,6 +15,7 @@ import type { Source } from '../../../core/node/source.ts'
 import type { Observation } from '../../../core/position/timeline.ts'
 import { countFurtherRead } from '../../../core/read/read-on-primary.ts'
 import type { Pass, Reading } from '../../../core/read/reading.ts'
+import { clockDiffers } from '../../../core/read/same-answer.ts'
 import type { Fence } from '../../../core/routing/fence.ts'
 import type { Run } from '../../../core/routing/read-cost.ts'
 import { Reroute } from '../../../core/routing/reroute.ts'
@@ -214,12 +215,14 @@ export class ReplicaRead {
   async #sendWhenReady({ node, lease, fence, source }: Pass<Ticket>, ready: ServerConnection | undefined): Promise<void> {
     const connection = ready ?? (await this.#connect(node, lease))
     const checked = node.balanced ? await this.#admit(connection, fence) : undefined
+    const isOnTime = checked === undefined || (await this.#reading.untilOnTime(node, checked))
     if (this.isCancelled) return this.#accept(NOT_SERVED)
     if (node.balanced && this.client.servers.behind(node).incarnation !== source.incarnation) throw new Reroute('new-incarnation')
     if (checked !== undefined) {
       const release = (discard = false) => (discard ? connection.cut() : undefined)
       this.#reading.leaveIfUnfit(node, { incarnation: checked.incarnation, release })
     }
+    if (!isOnTime) throw clockDiffers()
     this.#send(connection, checked)
   }
 

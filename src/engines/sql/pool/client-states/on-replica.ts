@@ -143,7 +143,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     const isBehind = lacksOwn || (await catchingUp) === false
     if (isBehind) return this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(abort)
 
-    const hasOtherTime = clockCheck !== undefined && !(await clockCheck.untilAllowed(transaction.node))
+    const hasOtherTime = clockCheck !== undefined && !(await clockCheck.untilAllowed(transaction.node, transaction.lease))
     if (mayMoveForRead && hasOtherTime) return this.reroute(statement, clockDiffers(), { hadFailed }).catch(stay)
 
     // The order of a request's reads is no reason to fail if the primary cannot be reached.
