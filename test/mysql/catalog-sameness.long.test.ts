@@ -177,6 +177,39 @@ describeEachFlavor('what a view depends on', flavor => {
     await untilServedBy((await open(cluster, {}, 'reader')).db.session(), REPLICA, 'SELECT it FROM secret')
   })
 
+  test('a hidden view costs only its own reads, and the documented grants end that', async () => {
+    await runAll(
+      cluster,
+      'primary',
+      'CREATE TABLE tasks (state int)',
+      'INSERT INTO tasks VALUES (7)',
+      "CREATE VIEW state AS SELECT IS_FREE_LOCK('1') AS it",
+      'CREATE FUNCTION twice(n int) RETURNS int DETERMINISTIC RETURN 2 * n',
+      'CREATE VIEW plain_tasks AS SELECT state FROM tasks',
+      'CREATE VIEW doubled AS SELECT twice(state) AS it FROM tasks',
+      'CREATE USER modest',
+      'GRANT SELECT ON app.* TO modest',
+      `GRANT ${flavor === 'mysql' ? 'REPLICATION CLIENT' : 'REPLICA MONITOR, BINLOG MONITOR'} ON *.* TO modest`,
+    )
+    await cluster.caughtUp()
+    const newSession = async () => (await open(cluster, {}, 'modest')).db.session()
+    const session = await newSession()
+
+    await untilServedBy(session, REPLICA, 'SELECT ?? FROM ?? WHERE 1 = ?', [['state'], 'app.tasks', 1])
+    await untilServedBy(session, REPLICA, 'SELECT a.state FROM tasks a JOIN tasks b ON (a.state = b.state) ORDER BY a.state')
+    const ofView = [
+      ['SELECT it FROM ??', ['state']],
+      ['SELECT it FROM ? WHERE 1', [mysql.raw('state')]],
+      ['SELECT it FROM tasks a JOIN tasks b ON a.state = b.state, app.state'],
+    ] as const
+    for (const [sql, values] of ofView) expect(await scalar(session, sql, values), sql).toBe(0)
+
+    await cluster.query('primary', 'GRANT TRIGGER, SHOW VIEW ON app.* TO modest')
+    await untilServedBy(await newSession(), REPLICA, 'SELECT state FROM plain_tasks')
+    await cluster.query('primary', `GRANT ${flavor === 'mysql' ? 'SHOW_ROUTINE ON *.*' : 'SELECT ON mysql.proc'} TO modest`)
+    await untilServedBy(await newSession(), REPLICA, 'SELECT it FROM doubled')
+  })
+
   test('each function and system table that a replica serves has the answer of the primary', { timeout: 900_000 }, async ({
     skip,
   }) => {

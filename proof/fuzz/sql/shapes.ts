@@ -109,8 +109,9 @@ export class ShapeCheck {
 
 /** The tokenizer lists whole numbers among the words, and so in reasons, although they name nothing. */
 function mysqlFacts(text: string): object {
-  const { words, reason, ...facts } = analyseMysql(text, new Set())
-  return { ...facts, reason: reason.replace(/\d+/g, ''), words: words?.filter(word => !/^\d+$/.test(word)) }
+  const { words, sources, reason, ...facts } = analyseMysql(text, new Set())
+  const isName = (word: string) => !/^\d+$/.test(word)
+  return { ...facts, reason: reason.replace(/\d+/g, ''), words: words?.filter(isName), sources: sources?.filter(isName) }
 }
 
 function differenceOf(engine: string, text: string, own: object, ofShape: object): Finding | undefined {

@@ -5,11 +5,13 @@ import { type Command, EXIT, parse } from '../command.ts'
 import { UsageError } from '../errors.ts'
 
 const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; on MariaDB, REPLICA MONITOR, BINLOG MONITOR'
+const FOR_VIEWS = 'On both, also run GRANT TRIGGER, SHOW VIEW ON your_database.* TO app'
 
 const HELP = `Prints the SQL that grants the privileges Tidemark needs on PostgreSQL, and no other privileges.
 ${ON_MYSQL}.
-On both, also run GRANT TRIGGER, SHOW VIEW ON your_database.* TO app. Otherwise every write is followed by a connection reset,
-and the primary serves all views.
+${FOR_VIEWS}. Otherwise every write is followed by a connection reset,
+and the primary serves all views. For views that call another user's stored functions, also grant SHOW_ROUTINE ON *.*;
+on MariaDB, SELECT ON mysql.proc.
 
 Usage: tidemark grants [--tables] [--auth-query] ROLE…
        tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app
@@ -37,7 +39,8 @@ export const grantsCommand: Command = {
     const { positionals: roles, values } = parse(args, { tables: { type: 'boolean' }, 'auth-query': { type: 'boolean' } })
     if (roles.length === 0 || roles.includes(''))
       throw new UsageError('Expected the roles that Tidemark connects as, such as app')
-    if (roles.some(role => /^\w+:\/\//.test(role))) throw new UsageError(`Expected roles, such as app, and no URL. ${ON_MYSQL}`)
+    if (roles.some(role => /^\w+:\/\//.test(role)))
+      throw new UsageError(`Expected roles, such as app, and no URL. ${ON_MYSQL}. ${FOR_VIEWS}`)
     terminal.print(grantsFor(roles))
     terminal.print(`\n${tableLogGrantsFor(roles, { isOptional: !values.tables })}`)
     if (values['auth-query']) terminal.print(`\n${authQueryGrantsFor(roles)}`)

@@ -90,10 +90,10 @@ export class ViewReads {
   }
 
   /** A text whose words are not known may name any view. */
-  #viewsIn({ words }: Statement): readonly string[] {
+  #viewsIn({ sources }: Statement): readonly string[] {
     const { views } = this.#context.code
     if (views.size === 0) return NO_VIEWS
-    return words?.filter(word => views.has(word)) ?? [...views]
+    return sources?.filter(name => views.has(name)) ?? [...views]
   }
 
   /** The monitor reports a server that is down. */

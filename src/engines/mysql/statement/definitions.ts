@@ -2,9 +2,10 @@
  * Tells what a view depends on, together with the views and stored functions that it reaches. Their definitions are judged by
  * the same code as a statement's text (`analyse.ts`), so they inherit every rule of it.
  */
-import { analyseQuery, nameOf } from './analyse.ts'
+import { analyseQuery } from './analyse.ts'
 import { READS_CLOCK } from './builtins.ts'
-import { type Token, tokenize } from './tokenize.ts'
+import { sourceNames } from './source-names.ts'
+import { nameOf, type Token, tokenize } from './tokenize.ts'
 
 /** A view or a stored function. Its name is in lower case, and stands for that name in every database. */
 export interface Definition {
@@ -80,7 +81,8 @@ export class Definitions {
     for (const definition of reached) {
       const tokens = definition.text === '' ? undefined : tokensOf(definition)
       dependence = joined(dependence, tokens === undefined ? unread(definition) : this.#judge(definition, tokens))
-      for (const used of (tokens ?? []).flatMap(token => this.#byName.get(nameOf(token)) ?? [])) reached.add(used)
+      const names = definition.kind === 'view' ? sourceNames(tokens ?? []) : (tokens ?? []).map(nameOf)
+      for (const used of names.flatMap(each => this.#byName.get(each) ?? [])) reached.add(used)
     }
 
     this.#dependences.set(name, dependence)

@@ -1,9 +1,14 @@
 /** mysql2 escapes the values of `query`, but puts those of `raw()` into the text as they are. They may hold any SQL. */
+import { withPlacedNames } from './placed-names.ts'
 
-/** Returns the text by which a statement is classified: its own, followed by that of its raw values. Never throws. */
+/** Shows that the text after it belongs elsewhere in the statement. A shape keeps this comment. */
+export const RAW_VALUES = '/* tidemark: raw values */'
+
+/** Returns the text by which a statement is classified: its own with its names, followed by its raw values. Never throws. */
 export function withRawValues(sql: string, values: unknown): string {
   try {
-    return sql + rawTextOf(values)
+    const raw = rawTextOf(values)
+    return raw === '' ? withPlacedNames(sql, values) : `${sql}\n${RAW_VALUES}${raw}`
   } catch {
     // A circle, or a `toSqlString` that throws. An empty text goes to the primary, and the driver reports the error.
     return ''

@@ -61,6 +61,8 @@ export interface Statement extends TextAccess {
   readonly callsCode: boolean
   /** All words and names in lower case, so every table and view that the text names. `undefined`: they are not known. */
   readonly words: readonly string[] | undefined
+  /** Those of the {@link words} that may name a table, a view or a function. Default: not known. */
+  readonly sources?: readonly string[] | undefined
   /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
   readonly isSkimmed?: boolean
   readonly isMulti: boolean

@@ -10,6 +10,8 @@
  */
 export type Token = string
 
+export const nameOf = (token: Token) => (token[0] === '`' ? token.slice(1).replace(/(["`])\1/g, '$1') : token)
+
 export interface Tokenized {
   /** The statements up to the first one that the server cannot split into tokens. The server runs no others. */
   readonly statements: readonly (readonly Token[])[]
