@@ -65,7 +65,9 @@ export function likelySystem({ answers, unheard, appointed, inUse }: SystemEvide
   }
   if (awaited !== undefined && winner.isSubscriber && !winner.hasStandby && !winner.hasDecision) {
     const doubt = `${winner.id} accepts writes, but may be a logical replica of ${awaited.id}, which has not responded yet`
-    return { dispute: `${doubt}. Start that server, or run: npx --no tidemark use-primary NAME URL…` }
+    return {
+      dispute: `${doubt}. Start that server. If ${winner.id} is the primary, run: npx --no tidemark use-primary NAME URL…`,
+    }
   }
   return { system: winner.system }
 }

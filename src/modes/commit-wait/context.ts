@@ -1,6 +1,7 @@
 /** The parts of the core that commit wait depends on. */
 import type { Cluster } from '../../core/cluster/cluster.ts'
 import type { Monitor } from '../../core/cluster/monitor.ts'
+import type { OperatorLog } from '../../core/events/operator-log.ts'
 import type { Ceiling } from '../../core/latest/ceiling.ts'
 import type { FencePosition } from '../../core/routing/fence.ts'
 import type { Clock } from '../../core/time/clock.ts'
@@ -11,6 +12,7 @@ export interface CommitWaitContext {
   readonly router: Pick<Router, 'waitingRoom' | 'requests'>
   readonly monitor: Monitor
   readonly clock: Clock
+  readonly log: OperatorLog
   readonly commitWaitMs?: number | undefined
   readonly latestByTable?: boolean | undefined
 }

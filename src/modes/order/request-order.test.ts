@@ -395,6 +395,14 @@ describe('after one read of the read pool has moved to the primary,', () => {
     expect(next.value).toBeGreaterThanOrEqual(moved.value)
   })
 
+  test('a long wait is logged with its remedy', async () => {
+    const lines: string[] = []
+    const { during, readPool } = await movedJob({ logger: { warn: line => lines.push(line) } }, 8_000)
+    await during(() => readPool())
+
+    expect(lines.filter(line => line.includes('has waited'))).toEqual([expect.stringContaining('tidemark: replica')])
+  })
+
   test('no read waits long for a replica that has stopped', async () => {
     const { db, cluster, during, pass, readPool } = await movedJob({}, 8_000)
     cluster.pauseReplay('b')

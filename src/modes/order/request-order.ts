@@ -57,6 +57,10 @@ const LONG_WAIT_MS = 5_000
 const LONG_WAIT_PAUSE_FACTOR = 10
 /** A replica that has not advanced for this long may have stopped. */
 const ADVANCING_MS = 2_000
+/** Clearly above {@link MAX_WAIT_MS}, so that only a long wait is logged. */
+const LOGGED_WAIT_MS = 2_000
+const LONG_WAIT =
+  "a read of db.replica.pool has waited for a replica's whole lag, because an earlier read ran on the primary, and older rows could make a job skip some. Reduce the lag. If a read needs no order, add the hint /* tidemark: replica */"
 /** A page with so few reads does not wait in its first second. Time alone would not protect it: the known lag is a lower bound. */
 const SHORT_PAGE_READS = 4
 /** This much of a pause between two reads counts as reading, since an application needs time for the rows. */
@@ -312,6 +316,7 @@ export class RequestRead implements OrderedRead {
     const now = clock.now()
     const waitedMs = now - startedAt
     if (waitedMs > MAX_WAIT_MS) bookmark.longWaitsFrom = now + LONG_WAIT_PAUSE_FACTOR * waitedMs
+    if (waitedMs > LOGGED_WAIT_MS) this.#context.log.once('wait-to-return', LONG_WAIT)
     bookmark.pace.waitsFrom = Math.min(bookmark.pace.waitsFrom, now + Math.max(QUERY_EVERY_MS, 2 * waitedMs))
 
     if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)

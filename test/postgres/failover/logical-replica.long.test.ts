@@ -45,7 +45,7 @@ test('the primary gets the writes, although the logical replica is listed first'
 test('a logical replica gets no writes while the primary is down at the start', async () => {
   await source.stop('primary')
   const write = await openBoth()
-  expect(await write()).toEqual(Array(2).fill(expect.stringMatching(/may be a logical replica of/)))
+  expect(await write()).toEqual(Array(2).fill(expect.stringMatching(/may be a logical replica of.* If \S+ is the primary, run/)))
 
   await source.start('primary')
   await expect.poll(write).toEqual(onPrimary())
