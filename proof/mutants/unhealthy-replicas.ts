@@ -100,7 +100,7 @@ export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/cluster/renewal.ts', [
     [
       'monitor-stays-on-promoted',
-      'isUnfit(node.servers.get(last.incarnation), maxLagMs)',
+      'isUnfit(server, lagLimits.maxLagMs)',
       'false',
       simulated(
         'a balanced address is tried more and more rarely while it leads to the promoted server, and used when it has moved',
