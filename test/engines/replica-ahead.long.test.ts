@@ -51,9 +51,7 @@ describe('a replica that is ahead of the primary', () => {
   test('is not looked for on a cluster without synchronous standbys', async () => {
     await using cluster = await startCluster({ replicas: 1 })
     await cluster.query('primary', 'CREATE TABLE notes (id int)')
-    const lines: string[] = []
-    const options = { ...OPTIONS, logger: { warn: (line: string) => lines.push(line) } }
-    await using db = await onPostgres({ primary: cluster.url('primary'), replicas: cluster.url('replica-1'), ...options })
+    await using db = await onPostgres({ primary: cluster.url('primary'), replicas: cluster.url('replica-1'), ...OPTIONS })
     const checks = async () =>
       (await cluster.query('replica-1', "SELECT FROM pg_stat_activity WHERE query LIKE '%pg_xact' || '_status%'")).length
 
@@ -62,8 +60,6 @@ describe('a replica that is ahead of the primary', () => {
 
     await holdCommits(cluster, 'postgres')
     await until(async () => (await db.pool.query(READ).then(checks)) === 1, 'reads are confirmed once commits wait')
-    await untilOnReplica(() => db.pool.query(READ))
-    expect(lines.filter(line => line.includes('one more round trip'))).toHaveLength(1)
   })
 })
 

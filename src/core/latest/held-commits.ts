@@ -45,8 +45,6 @@ const RETRY_MS = 2
 /** A replica lists the commits since an answer of the primary. An older answer could make that list long. */
 const MAX_ANSWER_AGE_MS = 1_000
 const LOG_EVERY_MS = 60_000
-const EXTRA_ROUND_TRIP =
-  'the primary waits for synchronous standbys, so each read on a replica takes one more round trip, to check that it shows no commit before the primary does. If a read may show such a commit, add the hint /* tidemark: replica */'
 
 export class HeldCommits<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
@@ -75,8 +73,7 @@ export class HeldCommits<L extends Lease, N extends EngineNode<L>> {
 
   /** Resolves to whether the answer counts. It does if the primary has gone, since nothing shows an older state then. Never rejects. */
   async confirm(read: AnsweredRead): Promise<boolean> {
-    const { clock, cluster, log } = this.#context
-    log.once('held-commits', EXTRA_ROUND_TRIP)
+    const { clock, cluster } = this.#context
     const answeredAt = clock.now()
     const deadline = answeredAt + LATEST_WAIT_MS + (answeredAt - read.sentAt)
 
