@@ -58,7 +58,7 @@ function withLag(lagMs: number) {
   const budget = new LogBudget(() => lagMs)
   return {
     lose() {
-      while (!budget.isResting(now)) budget.spent(1, (now += 10))
+      for (; !budget.isResting(now); now += 10) budget.spent(1, now)
     },
     restsAfter(ms: number, atLagMs: number) {
       lagMs = atLagMs
