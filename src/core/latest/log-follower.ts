@@ -87,9 +87,13 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     return this.#followed === undefined || this.#isOff() ? undefined : this.#followed.next
   }
 
-  /** Call it when a position query has failed, which the expected part may have caused. */
-  dropMarks(): void {
-    this.#followed = undefined
+  /**
+   * Call it when a position query has failed, which the expected part may have caused. `isLateWithLog`: it has asked for that part,
+   * and has run out of time. Without a rest, a slow log would then hold up every second query.
+   */
+  queryFailed(primary: Node, error: unknown, isLateWithLog: boolean): void {
+    if (isLateWithLog) this.#failed(primary, error)
+    else this.#followed = undefined
   }
 
   /** Call it when replication lag keeps a read on the primary, or would do so without the marks. */

@@ -77,15 +77,15 @@ async function connect(url = cluster.url('primary')): Promise<pg.Client> {
   return client
 }
 
-async function open(user = 'app', options: { latestByTable?: boolean } = { latestByTable: true }) {
+async function open(user = 'app', options: { latestByTable?: boolean; pollTimeoutMs?: number } = { latestByTable: true }) {
   const warnings: string[] = []
   const db = await tidemark({
     waitForCatalog: true,
     nodes: cluster.nodes.map(name => ({ name, url: urlOf(name, user) })),
     guarantee: 'latest',
+    pollTimeoutMs: 20_000,
     ...options,
     ladder: [replica(), primary()],
-    pollTimeoutMs: 20_000,
     logger: { warn: line => warnings.push(line) },
   })
   onTestFinished(() => db.close())
@@ -377,6 +377,19 @@ describe('the position query brings the log along', () => {
     await expectCurrent(db, 'busy')
   })
 
+  test('until the log makes it miss its time limit', async () => {
+    const { db, warnings } = await open('app', { latestByTable: true, pollTimeoutMs: 2_000 })
+    await pauseWithMarks(db, 'quiet')
+    const { rows } = await outsider.query("SELECT pg_get_functiondef('tidemark_log.changes_since'::regproc) AS text")
+    await outsider.query('SELECT pg_advisory_lock(1)')
+    await outsider.query(rows[0].text.replace('decoded := 0;', '$& PERFORM pg_advisory_xact_lock(1);'))
+    onTestFinished(async () => void (await outsider.query(`${rows[0].text}; SELECT pg_advisory_unlock(1)`)))
+    await outsider.query('INSERT INTO quiet VALUES (1)')
+
+    await expectCurrent(db, 'quiet')
+    expect(warnings).toContainEqual(expect.stringMatching(/could not be read \(no answer/))
+  })
+
   test('and still answers when the right has been taken away', async () => {
     const { db, warnings } = await open()
     await pauseWithMarks(db, 'quiet')
@@ -407,7 +420,9 @@ describe('the right', () => {
     const app = await connect(urlOf('primary', 'app'))
     onTestFinished(() => app.end())
     const { at } = (await outsider.query('SELECT pg_current_wal_insert_lsn() AS at')).rows[0]
-    await outsider.query("INSERT INTO busy SELECT generate_series(1, 100); SELECT pg_logical_emit_message(true, 'private', 'private')")
+    await outsider.query(
+      "INSERT INTO busy SELECT generate_series(1, 100); SELECT pg_logical_emit_message(true, 'private', 'private')",
+    )
     const { records } = (await app.query('SELECT records FROM tidemark_log.changes_since($1)', [at])).rows[0]
     expect(records).toMatch(/^change \d+ \d+\/\d+ i\ncommit \d+ \w+\/\w+ -$/)
     const denied = { code: '42501' }
