@@ -473,6 +473,21 @@ function testPoolOfOne(servers: Servers): void {
     await send(texts.unlock)
   })
 
+  test.for([
+    ['fails', 'SELECT 1 / 0'],
+    ['releases all locks', 'DISCARD ALL'],
+  ] as const)('gets the next statement refused if the repeated setup %s', async ([, setUp]) => {
+    const next: string[] = []
+    const onConnect = (client: pg.Client) => client.query(next.pop() ?? 'SELECT 1')
+    const { send } = open(servers, { replicas: [], pool: { max: 1, onConnect } })
+    for (const text of [texts.lock, texts.computedTenant]) await send(text)
+
+    next.push(setUp)
+    await expect(send('SELECT 1')).rejects.toMatchObject(REFUSAL)
+    expect(await send(texts.tenant)).toBe(null)
+    await expect.poll(locks).toBe(0)
+  })
+
   test('does not reach a request that needs the connection, and neither does the lock', async () => {
     const { send } = open(servers, { replicas: [] }, 1)
     const inRequest = await startRequests()

@@ -56,7 +56,7 @@ export interface Released {
 export class CheckoutState<T extends SqlTypes> {
   readonly #statements: StateHost<T>
   #caller: Caller | undefined
-  readonly #earlier: Left | undefined
+  #earlier: Left | undefined
   /** What the checkout has not taken over yet from the earlier one. */
   #pending: 'all' | 'repeated' | undefined
   #needsReset = false
@@ -103,7 +103,22 @@ export class CheckoutState<T extends SqlTypes> {
     if (!this.#needsReset) return undefined
 
     this.#needsReset = false
-    return this.#earlier?.connection?.resetExceptLocks()
+    return this.#earlier?.connection?.resetExceptLocks().then(() => this.#loseIfClosed())
+  }
+
+  /** A failed reset has closed the connection. Applications retry after a connection error, and would then work without the lock. */
+  #loseIfClosed(): void {
+    const [earlier, caller] = [this.#earlier, this.#caller]
+    if (caller === undefined || !earlier?.connection?.isClosed) return
+
+    const { left } = this.#statements
+    left.lose(caller, earlier.names.keys())
+    earlier.connection.release(true)
+
+    this.clear()
+    this.#earlier = undefined
+    this.#locks = this.#settings = NO_STATEMENTS
+    this.#loss = left.lossOf(caller)
   }
 
   /** Returns the earlier checkout's connection, once. */

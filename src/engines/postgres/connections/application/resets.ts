@@ -18,6 +18,9 @@ import type { SetUps } from './set-up.ts'
 /** A caller waits at most this long for a reset. It may hang on a lock, which is not the caller's concern (rule 11). */
 const WAIT_MS = 50
 
+const OWN_LOCKS = `SELECT FROM pg_catalog.pg_locks
+  WHERE locktype OPERATOR(pg_catalog.=) 'advisory' AND pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()`
+
 type ProbeMode = (connection: Connection) => Promise<PoolMode>
 
 export class Resets {
@@ -85,6 +88,10 @@ export class Resets {
         renewClient(connection)
         if (!this.#setUps.isEmpty) await this.#setUps.repeat(connection)
       })
+
+      // A setup that begins with DISCARD ALL has released them.
+      const hasLostLocks = !this.#setUps.isEmpty && (await sendAndWait(connection, OWN_LOCKS)).rowCount === 0
+      if (hasLostLocks) throw new Error('the setup has released the locks')
     })
     if (!('value' in result)) destroy(connection)
   }
