@@ -204,6 +204,11 @@ describeEachFlavor('what a view depends on', flavor => {
     ] as const
     for (const [sql, values] of ofView) expect(await scalar(session, sql, values), sql).toBe(0)
 
+    const queryFormat = (sql: string, values: unknown) => mysql.format(sql, values ? ['state'] : [])
+    const renaming = (await open(cluster, { pool: { queryFormat } }, 'modest')).db.session()
+    await untilServedBy(renaming, REPLICA, 'SELECT state FROM tasks')
+    expect(await scalar(renaming, 'SELECT it FROM ??', ['tasks'])).toBe(0)
+
     await cluster.query('primary', 'GRANT TRIGGER, SHOW VIEW ON app.* TO modest')
     await untilServedBy(await newSession(), REPLICA, 'SELECT state FROM plain_tasks')
     await cluster.query('primary', `GRANT ${flavor === 'mysql' ? 'SHOW_ROUTINE ON *.*' : 'SELECT ON mysql.proc'} TO modest`)

@@ -7,6 +7,7 @@ import { HeldRows } from '../../sql/pool/held-rows.ts'
 import { DriverCall, type Method } from '../driver/driver-call.ts'
 import { breaksConnection } from '../driver/driver-errors.ts'
 import type { Done, Request, Result } from '../driver/request.ts'
+import { withoutPlacedNames } from '../statement/placed-names.ts'
 import { withRawValues } from '../statement/raw-values.ts'
 import { applySettings, type Settings } from './settings.ts'
 
@@ -66,7 +67,8 @@ export class RoutedQuery extends EventEmitter implements Request {
     const given = typeof values === 'function' ? undefined : values
     const sql = options === undefined ? input : options.sql
     this.values = method === 'query' ? (given === undefined ? options?.values : given) : options?.values || given
-    this.sql = typeof sql !== 'string' ? '' : method === 'query' ? withRawValues(sql, this.values) : sql
+    const text = typeof sql !== 'string' ? '' : method === 'query' ? withRawValues(sql, this.values) : sql
+    this.sql = settings?.queryFormat ? withoutPlacedNames(text) : text
     // The driver would run a command of `createQuery` with its own callback, not with Tidemark's.
     const isCommand = options instanceof EventEmitter
     const done = typeof values === 'function' ? values : (callback ?? (options as { onResult?: Done } | undefined)?.onResult)

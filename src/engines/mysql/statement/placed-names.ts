@@ -4,6 +4,9 @@ import { ESCAPED_QUOTE, tokenize } from './tokenize.ts'
 const MAX_CHARACTERS = 64 * 1024
 /** Every version of the driver quotes such a name in the same way. */
 const PLAIN_NAME = /^[\w$ \u0080-\uffff-]+(?:\.[\w$ \u0080-\uffff-]+)*$/
+/** Placed names follow this comment, and a tab comes before each dot and comma between them. The server never gets this text. */
+const MARK = '/*??*/'
+const PLACED = /\/\*\?\?\*\/`[\w$ \u0080-\uffff-]*(?:`|$)(?:\t[.,]`[\w$ \u0080-\uffff-]*(?:`|$))*/g
 
 /** Returns the text of a query with its names in place of `??`. Other statements, and placeholders in doubt, stay as they are. */
 export function withPlacedNames(sql: string, values: unknown): string {
@@ -15,6 +18,11 @@ export function withPlacedNames(sql: string, values: unknown): string {
     const value = list[next++]
     return (placeholder === '??' && quoted(value)) || placeholder
   })
+}
+
+/** Undoes {@link withPlacedNames}, also in a text that has been cut off. */
+export function withoutPlacedNames(text: string): string {
+  return text.replace(PLACED, '??')
 }
 
 /** Versions of the driver disagree on whether a question mark in a string or a comment takes a value. So there must be none. */
@@ -29,6 +37,7 @@ function isPlainQuery(sql: string): boolean {
 
 function quoted(value: unknown): string | undefined {
   const names: readonly unknown[] = Array.isArray(value) ? [...value] : [value]
+  if (names.length === 0) return undefined
   if (!names.every((name): name is string => typeof name === 'string' && PLAIN_NAME.test(name))) return undefined
-  return names.map(name => `\`${name.replaceAll('.', '`.`')}\``).join(', ')
+  return MARK + names.map(name => `\`${name.replaceAll('.', '`\t.`')}\``).join('\t,')
 }

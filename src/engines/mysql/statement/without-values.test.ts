@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { withRawValues } from './raw-values.ts'
 import { withoutValues } from './without-values.ts'
 
 test.each([
@@ -18,4 +19,12 @@ test.each([
   [`SELECT '${'secret'.repeat(10_000)}', 1`, 'SELECT ?'],
 ])('takes the values out of text %#', (text, expected) => {
   expect(withoutValues(text)).toBe(expected)
+})
+
+test.each<[string, unknown]>([
+  ['SELECT a AS ?? FROM t ORDER BY ??', ['Ann Secret', 'secret']],
+  ['SELECT ??, `b` FROM ??.`t` WHERE a = ?', [['secret', 't.secret'], 'secret', 'secret']],
+  ['SELECT ??', 'secret'.repeat(2_000)],
+])('does not show the names that were given for %s', (text, values) => {
+  expect(withoutValues(withRawValues(text, values))).toBe(text)
 })

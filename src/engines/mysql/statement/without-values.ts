@@ -1,4 +1,5 @@
 /** Takes the values out of a MySQL text, for the lists of statements and the log. It decides no routing. */
+import { withoutPlacedNames } from './placed-names.ts'
 import { endOfComment, endOfQuote, opensComment } from './tokenize.ts'
 
 /** More than the list shows, even if most of it is values. */
@@ -20,7 +21,8 @@ interface Part {
  * for SQL.
  */
 export function withoutValues(text: string): string {
-  const head = text.slice(0, MAX_CHARACTERS)
+  // The names for `??` were given as values, and often come from a request.
+  const head = withoutPlacedNames(text).slice(0, MAX_CHARACTERS)
   let masked = ''
   for (let at = 0; at >= 0 && at < head.length;) {
     const { shown, end } = partAt(head, at)
