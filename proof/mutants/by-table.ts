@@ -22,7 +22,7 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/latest/log-budget.ts', [
     [
       'steep-loss-lasts-a-window',
-      ' && window.gainMs + this.#lastGainMs > -MAX_LOSS_MS',
+      ' && !isSteepLoss',
       '',
       ['src/core/latest/log-budget.test.ts', 'a steep loss begins the rest early, unless the window before has gained as much'],
     ],

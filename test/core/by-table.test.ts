@@ -68,12 +68,12 @@ test.each([{ latestByTable: false }, { useReplicas: false }, { commitWaitMs: 100
 })
 
 test.each([
-  ['no read gains', 'busy/1', 1, 12_000],
-  ['the reads cost less than the log', 'quiet/1', 1_000, 2_000],
-])('it rests if %s, and tries again later', async (_, key, busyMs, verdictMs) => {
+  ['no read gains', 'busy/1', 1],
+  ['the reads cost less than the log', 'quiet/1', 1_000],
+])('it rests if %s, and tries again later', async (_, key, busyMs) => {
   const { traffic, lag } = await opened({}, { busyMs })
   lag(500)
-  expect((await traffic(verdictMs, key)).logReads).toBeGreaterThan(0)
+  expect((await traffic(12_000, key)).logReads).toBeGreaterThan(0)
   expect((await traffic(6_000, key)).logReads).toBe(0)
   expect((await traffic(6_000, key)).logReads).toBeGreaterThan(0)
 })

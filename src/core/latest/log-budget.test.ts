@@ -52,6 +52,12 @@ test('a steep loss begins the rest early, unless the window before has gained as
   expect([0, 500].map(looksUntilRest)).toEqual([100, 600])
 })
 
+test('a few slow looks begin no rest before the end of their window', () => {
+  const budget = new LogBudget(() => 10)
+  for (let now = 0; now < 5_000; now += 100) budget.spent(50, now)
+  expect(budget.isResting(5_000)).toBe(false)
+})
+
 /** A budget whose lag the test sets. `restsAfter` asks it every 10 ms, for `ms` at `atLagMs`. */
 function withLag(lagMs: number) {
   let now = 0

@@ -15,6 +15,8 @@ const BURST_RECORDS = 25_000
 const WINDOW_MS = 10_000
 /** A window ends at once when its loss exceeds the gain of the window before by this much. Milliseconds. */
 const MAX_LOSS_MS = 100
+/** Fewer looks prove no such loss: the first one on a connection is slow, and so is any on a busy server. */
+const MIN_LOOKS = 100
 /** A longer time between two lookups is a gap in the traffic, and does not count for the window. Milliseconds. */
 const LONGEST_GAP_MS = 1_000
 /** The rests after consecutive windows that have saved too little. The last one repeats. */
@@ -38,7 +40,7 @@ export class LogBudget {
   /** The time at which the records decoded so far are within the rate. */
   #paidAt = Number.NEGATIVE_INFINITY
   #spentAt = Number.NEGATIVE_INFINITY
-  #window = { followedMs: 0, gainMs: 0, sumOfLags: 0 }
+  #window = { looks: 0, followedMs: 0, gainMs: 0, sumOfLags: 0 }
   #lastGainMs = 0
   #losses = 0
 
@@ -72,17 +74,20 @@ export class LogBudget {
   spent(ms: number, now: number): void {
     const window = this.#window
     const passedMs = Math.min(now - this.#spentAt, LONGEST_GAP_MS)
+    window.looks++
     window.gainMs -= ms
     window.followedMs += passedMs
     window.sumOfLags += passedMs * this.#lagMs()
     this.#spentAt = now
-    if (window.followedMs < WINDOW_MS && window.gainMs + this.#lastGainMs > -MAX_LOSS_MS) return
 
-    this.#window = { followedMs: 0, gainMs: 0, sumOfLags: 0 }
+    const isSteepLoss = window.looks >= MIN_LOOKS && window.gainMs + this.#lastGainMs <= -MAX_LOSS_MS
+    if (window.followedMs < WINDOW_MS && !isSteepLoss) return
+
+    this.#window = { looks: 0, followedMs: 0, gainMs: 0, sumOfLags: 0 }
     this.#lastGainMs = Math.max(0, window.gainMs)
     if (window.gainMs < 0) {
       this.#pausedUntil = now + this.#nextRestMs()
-      this.#recentLag = { ms: window.sumOfLags / window.followedMs || 0, at: now }
+      this.#recentLag = { ms: window.sumOfLags / window.followedMs, at: now }
       this.#lostAtLagMs = Math.max(this.#lostAtLagMs, this.#recentLag.ms)
     } else {
       this.#losses = 0
