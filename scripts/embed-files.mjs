@@ -11,7 +11,7 @@ const root = fileURLToPath(new URL('..', import.meta.url))
 const compiled = resolve(root, 'dist')
 const read = (path, encoding = 'utf8') => readFile(resolve(root, path), encoding)
 
-await writeFile(`${compiled}/engines/postgres/statement/text/libpg-query.js`, await parser('node_modules/libpg-query'))
+await writeFile(`${compiled}/engines/postgres/statement/parser/libpg-query.js`, await parser('node_modules/libpg-query'))
 await writeFile(`${compiled}/dashboard/page-file.js`, await page('src/dashboard/page', 'node_modules/uplot'))
 const demoFiles = JSON.stringify(await filesIn('src/cli/demo/web/page'))
 await writeFile(

@@ -4,8 +4,8 @@
  */
 
 export type { Cluster } from './core/cluster/cluster.ts'
+export type { Engine, EngineNode, Lease, NodeSpec } from './core/engine/engine.ts'
 export type { RerouteReason } from './core/events/events.ts'
-export type { Engine, EngineNode, Lease, NodeSpec } from './core/execution/engine.ts'
 export type { Node, NodeConfig } from './core/node/node.ts'
 export {
   ClockDriftError,

@@ -100,8 +100,10 @@ const ENGINE_ROOMS = ['statement', 'server', 'driver', 'connections', 'send', 'p
 const SQL_FOLDERS = ['statement', 'options', 'connections', 'tables', 'state', 'send', 'pool', 'sessions', 'config']
 /** The folders of `engines/postgres`, from the ground up. The files at its top are not ranked. */
 const POSTGRES_FOLDERS = [
+  'statement/parser',
   'statement/text',
   'statement/catalog',
+  'statement/verdict',
   'statement/watch',
   'statement',
   'server/wal',
@@ -119,6 +121,8 @@ const POSTGRES_FOLDERS = [
   'connections/application',
   'connections/internal',
   'connections',
+  'send/settings',
+  'send/pooler',
   'send',
   'pool',
   'regions',
@@ -142,6 +146,7 @@ const ROOMS = [
   'fairness',
   'routing',
   'walk',
+  'engine',
   'execution',
   'seam',
   'latest',
@@ -163,6 +168,7 @@ const MODE_FOLDERS = [
   'sessions/store',
   'sessions/notices',
   'sessions/floors',
+  'sessions/state',
   'sessions/session',
   'sessions/fences',
   'regions',
@@ -253,6 +259,13 @@ test('the modes are in folders, each of which uses only those before it', () => 
     ({ file, target }) => modes.includes(file) && modes.includes(target) && rankOf(target) > rankOf(file),
   )
   expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
+})
+
+test('no folder has twenty source files', () => {
+  const heaps = Map.groupBy(files, dirname)
+    .entries()
+    .filter(([, inside]) => inside.length >= 20)
+  expect([...heaps.map(([folder]) => folder)]).toEqual([])
 })
 
 test('every layer uses only its own packages', () => {

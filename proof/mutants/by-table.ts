@@ -96,7 +96,7 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
     ],
     ['rollback-hides-lock', "lockers.length > 0 ? 'commit' : kind", 'kind', afterLock('after a rollback')],
   ]),
-  ...mutantsOf('src/engines/postgres/statement/catalog/table-scopes.ts', [
+  ...mutantsOf('src/engines/postgres/statement/verdict/table-scopes.ts', [
     [
       'plans-ignore-new-indexes',
       ' || statement.showsIndexes',

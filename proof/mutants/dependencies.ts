@@ -24,7 +24,7 @@ const VIEWS = [
 ] as const
 
 export const DEPENDENCY_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/postgres/statement/catalog/verdict.ts', [
+  ...mutantsOf('src/engines/postgres/statement/verdict/verdict.ts', [
     ['code-hides-local-state', '(name === undefined)', '(true)', CATALOG],
     ['snapshot-shows-local-state', 'isApproximate: localName === undefined', 'isApproximate: true', ESTIMATES],
   ]),
@@ -37,7 +37,7 @@ export const DEPENDENCY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/route/replica-answer.ts', [
     ['proxy-ignores-function-version', 'this.#reader.versionChecks !== undefined', 'false', otherVersion('the proxy')],
   ]),
-  ...mutantsOf('src/engines/sql/pool/start-time.ts', [
+  ...mutantsOf('src/engines/sql/pool/transactions/start-time.ts', [
     [
       'first-read-takes-time-of-replica',
       'return usesStartTime(classified) ||',

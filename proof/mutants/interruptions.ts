@@ -8,7 +8,7 @@ const floor = (name: string) => ['test/core/dropped-floor.test.ts', name] as con
 const SLOW = address('a slow address stays in use, although the application sends nothing')
 
 export const INTERRUPTION_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/sql/pool/movable-transaction.ts', [
+  ...mutantsOf('src/engines/sql/pool/transactions/movable-transaction.ts', [
     ['move-forgets-failure', 'hadFailed && !isEnd', 'false', cancelled('aborts a deferred transaction, also after its move')],
   ]),
   ...mutantsOf('src/engines/sql/pool/checkout.ts', [

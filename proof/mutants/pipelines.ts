@@ -5,7 +5,7 @@ const proxy = (name: string) => ['test/proxy/pipelines.long.test.ts', name] as c
 const library = (name: string) => ['test/pool/pipelines.long.test.ts', name] as const
 
 export const PIPELINE_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/sql/pool/pipeline.ts', [
+  ...mutantsOf('src/engines/sql/pool/queue/pipeline.ts', [
     [
       'early-statement-overtakes',
       'if (before.finish !== undefined) this.#sendPinned',
@@ -13,7 +13,7 @@ export const PIPELINE_MUTANTS: readonly SourceMutant[] = [
       library('results, errors and their order are those of a plain pool'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/pool/read-group.ts', [
+  ...mutantsOf('src/engines/sql/pool/queue/read-group.ts', [
     [
       'group-needs-no-fence',
       'readOnly: true, isCursor: true',

@@ -135,7 +135,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       traced("with a wrapper that drops Tidemark's statements a connection that lost its reset is not reused"),
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/send/short-answer.ts', [
+  ...mutantsOf('src/engines/postgres/send/pooler/short-answer.ts', [
     [
       'short-answer-trusted',
       'pooledRowOf(reply.position as ShortRow | undefined, lease)',
@@ -153,7 +153,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       ),
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/send/checked-begin.ts', [
+  ...mutantsOf('src/engines/postgres/send/pooler/checked-begin.ts', [
     [
       'begin-runs-before-verdict',
       'if (!isExpected)',

@@ -199,7 +199,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       ),
     ],
   ]),
-  ...mutantsOf('src/proxy/backend/outbox.ts', [
+  ...mutantsOf('src/proxy/backend/wire/outbox.ts', [
     [
       'copy-runs-with-other-columns',
       'if (step === this.#guard)',

@@ -23,7 +23,7 @@ const KEEPS_USER = separate("a read that moves keeps the reader's user, and no o
 const LONG_SILENCE = silent('a long silence gives the marked fallback, while db.pool and an author keep waiting')
 
 export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/sql/send/replica-pool.ts', [
+  ...mutantsOf('src/engines/sql/send/read-pool/replica-pool.ts', [
     [
       'lag-check-follows-session',
       '!hasThem &&',

@@ -1,6 +1,6 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
 
-import type { ShownEntry } from '../../src/core/execution/entry-board.ts'
+import type { ShownEntry } from '../../src/core/engine/entry-board.ts'
 import { EXPIRY_MS } from '../../src/modes/commit-wait/entry.ts'
 import type { Backend, Connection } from './connection.ts'
 import type { MarkTable } from './mark-table.ts'

@@ -7,7 +7,7 @@
  */
 
 import type { Cluster } from '../../src/core/cluster/cluster.ts'
-import type { Lease } from '../../src/core/execution/engine.ts'
+import type { Lease } from '../../src/core/engine/engine.ts'
 import { PoolTurns, type Withdraw } from '../../src/core/fairness/pool-turns.ts'
 import type { Node } from '../../src/core/node/node.ts'
 import { writesOf } from '../../src/core/position/executed.ts'

@@ -1,7 +1,7 @@
 /** Converts the answers of simulated servers into `Position` and the other types that `src/core` uses. */
 
 import type { Cluster } from '../../src/core/cluster/cluster.ts'
-import type { OlderTimeline } from '../../src/core/execution/engine.ts'
+import type { OlderTimeline } from '../../src/core/engine/engine.ts'
 import { timelineIn } from '../../src/core/position/executed.ts'
 import { Position } from '../../src/core/position/position.ts'
 import { lineageOf, type Observation } from '../../src/core/position/timeline.ts'

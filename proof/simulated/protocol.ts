@@ -1,8 +1,8 @@
 /** The statements that clients send to simulated servers, and the answers. Each stands for an SQL statement. */
 
 import type { Decision } from '../../src/core/cluster/cluster.ts'
-import type { ShownEntry } from '../../src/core/execution/entry-board.ts'
-import type { LogPart } from '../../src/core/execution/log-part.ts'
+import type { ShownEntry } from '../../src/core/engine/entry-board.ts'
+import type { LogPart } from '../../src/core/engine/log-part.ts'
 import type { Executed } from '../../src/core/position/timeline.ts'
 import type { Mark } from '../../src/modes/sessions/store/store-mark.ts'
 import type { MarkAction } from './mark-table.ts'

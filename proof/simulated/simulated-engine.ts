@@ -1,8 +1,8 @@
 /** Connects Tidemark's engine-independent part, `src/core`, to simulated servers. */
 import type { Authority } from '../../src/core/cluster/authority.ts'
+import type { Engine } from '../../src/core/engine/engine.ts'
+import { LogUnavailable } from '../../src/core/engine/log-part.ts'
 import type { RerouteReason } from '../../src/core/events/events.ts'
-import type { Engine } from '../../src/core/execution/engine.ts'
-import { LogUnavailable } from '../../src/core/execution/log-part.ts'
 import { CLOCK, FLAG, having, MAX_TIMER_MS, NAME, number } from '../../src/core/support/kinds.ts'
 import { type Kinds, withDefaults } from '../../src/core/support/options.ts'
 import type { Clock } from '../../src/core/time/clock.ts'

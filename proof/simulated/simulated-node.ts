@@ -4,8 +4,8 @@
  */
 
 import type { Cluster } from '../../src/core/cluster/cluster.ts'
-import type { EngineNode, LatestAnswer, LogAnswer, LogRequest, NodeSpec, OlderTimeline } from '../../src/core/execution/engine.ts'
-import type { EntriesAnswer } from '../../src/core/execution/entry-board.ts'
+import type { EngineNode, LatestAnswer, LogAnswer, LogRequest, NodeSpec, OlderTimeline } from '../../src/core/engine/engine.ts'
+import type { EntriesAnswer } from '../../src/core/engine/entry-board.ts'
 import type { Caller } from '../../src/core/fairness/fair-queue.ts'
 import type { Node } from '../../src/core/node/node.ts'
 import type { Observation } from '../../src/core/position/timeline.ts'

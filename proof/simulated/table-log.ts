@@ -1,5 +1,5 @@
 /** Tells which tables the commits in a simulated log have changed. */
-import type { LogPart, LogRecord } from '../../src/core/execution/log-part.ts'
+import type { LogPart, LogRecord } from '../../src/core/engine/log-part.ts'
 import type { Wal, WalRecord } from './wal.ts'
 
 /** The table of a key: its text before the first `/`. A key without one is a table of its own. */

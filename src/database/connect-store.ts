@@ -2,9 +2,9 @@
 
 import type { Cluster } from '../core/cluster/cluster.ts'
 import type { PrimarySamples } from '../core/cluster/primary-samples.ts'
+import type { EngineNode, Lease } from '../core/engine/engine.ts'
 import type { OperatorLog } from '../core/events/operator-log.ts'
 import { recurringWarnings } from '../core/events/recurring-warnings.ts'
-import type { EngineNode, Lease } from '../core/execution/engine.ts'
 import { Position } from '../core/position/position.ts'
 import type { Clock } from '../core/time/clock.ts'
 import { type CurrentWork, PendingShares } from '../modes/sessions/fences/pending-shares.ts'

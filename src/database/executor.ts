@@ -4,8 +4,8 @@
  */
 
 import type { Cluster } from '../core/cluster/cluster.ts'
+import type { EngineNode, Lease } from '../core/engine/engine.ts'
 import type { OperatorLog } from '../core/events/operator-log.ts'
-import type { EngineNode, Lease } from '../core/execution/engine.ts'
 import { FailedSetups } from '../core/execution/failed-setups.ts'
 import type { FailoverWait } from '../core/execution/failover-wait.ts'
 import { InFlight } from '../core/execution/in-flight.ts'

@@ -1,7 +1,7 @@
 /** Connects this process to another region that takes writes, by a second `Database` with that region's servers. */
 
+import type { EngineNode, Lease, NodeSpec } from '../core/engine/engine.ts'
 import { DEFAULT_NAME } from '../core/events/events.ts'
-import type { EngineNode, Lease, NodeSpec } from '../core/execution/engine.ts'
 import { splitTimeline } from '../core/position/timeline.ts'
 import type { OtherRegion } from '../modes/regions/regions.ts'
 import { allWrites, EMPTY_HISTORY } from '../modes/sessions/token/history.ts'

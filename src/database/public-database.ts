@@ -1,7 +1,7 @@
 /** What the author of an engine sees of a database. `database.ts` implements it. */
 
+import type { Engine, EngineNode, Lease, NodeSpec } from '../core/engine/engine.ts'
 import type { Stats } from '../core/events/stats.ts'
-import type { Engine, EngineNode, Lease, NodeSpec } from '../core/execution/engine.ts'
 import type { SessionContext } from '../modes/sessions/session/base-session.ts'
 import type { TokenStore } from '../modes/sessions/store/token-store.ts'
 import { Database as DatabaseImpl } from './database.ts'

@@ -1,6 +1,6 @@
 /** What the author of an engine sees of the executor. `executor.ts` implements it. */
 
-import type { EngineNode, Lease } from '../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../core/engine/engine.ts'
 import type { Node } from '../core/node/node.ts'
 import type { TokenlessGuarantee } from '../core/position/guarantee.ts'
 import type { SendRead } from '../core/read/reads.ts'

@@ -1,6 +1,6 @@
 /** What the author of an engine sees of a transaction. `core/transaction/transaction.ts` implements it. */
 
-import type { Lease } from '../core/execution/engine.ts'
+import type { Lease } from '../core/engine/engine.ts'
 import type { Node } from '../core/node/node.ts'
 import type { EngineStepOutcome, Step, StepAnswer, StepPlan } from '../core/transaction/transaction-steps.ts'
 import type { Session } from '../modes/sessions/session/public-session.ts'

@@ -1,7 +1,7 @@
 /** The steps of `db.shareWrites()`. */
 
+import type { EngineNode, Lease } from '../core/engine/engine.ts'
 import type { OperatorLog } from '../core/events/operator-log.ts'
-import type { EngineNode, Lease } from '../core/execution/engine.ts'
 import { isTokenless } from '../core/position/guarantee.ts'
 import type { Session } from '../modes/sessions/session/session.ts'
 import { type Audience, keysOf } from '../modes/sessions/store/audience.ts'

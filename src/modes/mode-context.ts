@@ -1,7 +1,7 @@
 /** The settings and objects of a database that only the optional modes use, beside those of the core. */
 
 import type { Cluster } from '../core/cluster/cluster.ts'
-import type { EngineNode, Lease } from '../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../core/engine/engine.ts'
 import type { ExecutionContext } from '../core/execution/execution-context.ts'
 import type { Guarantee } from '../core/position/guarantee.ts'
 import type { WritePolicy } from '../core/seam/write-policy.ts'

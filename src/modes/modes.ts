@@ -1,6 +1,6 @@
 /** Resolves a statement's mode from its scope, and builds the parts that the modes of one database share. */
 
-import type { EngineNode, Lease } from '../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../core/engine/engine.ts'
 import type { PrimaryAccess } from '../core/execution/primary-access.ts'
 import type { RequestGate } from '../core/execution/request-gate.ts'
 import { Admission } from '../core/fairness/admission.ts'

@@ -1,6 +1,6 @@
 /** The options of a statement, with those that only the optional modes read. */
 
-import type { Lease } from '../core/execution/engine.ts'
+import type { Lease } from '../core/engine/engine.ts'
 import type { ModeRead } from '../core/seam/mode.ts'
 import type { RouteOptions } from '../core/seam/read-options.ts'
 import type { PlainWriteOptions } from '../core/seam/write-options.ts'

@@ -1,6 +1,6 @@
 /** The mode of a session's statement. `needs/request-needs.ts` decides which guarantee each of its reads gets. */
 
-import type { EngineNode, Lease } from '../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../core/engine/engine.ts'
 import type { Caller } from '../core/fairness/fair-queue.ts'
 import type { LatestFences } from '../core/latest/latest-fences.ts'
 import { type Fence, NO_FENCE } from '../core/routing/fence.ts'

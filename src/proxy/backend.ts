@@ -25,7 +25,7 @@
  *   primary and asked for there. Carrying them would spare the primary four small statements, but
  *   PostGraphile computes their names, and those cannot be listed later.
  * - **A read is prepared where it runs** (`client/state/prepared-statements.ts`), behind the client's fence. A
- *   copy names the parameter types of the original, and must have its columns (`backend/outbox.ts`). The
+ *   copy names the parameter types of the original, and must have its columns (`backend/wire/outbox.ts`). The
  *   primary gets the open statements before it runs anything, since SQL can name them.
  * - **A busy client is not idle.** While replicas serve it, the primary gets a Sync now and then
  *   (`client/heartbeat.ts`). While those are answered, the proxy answers the client's pings.

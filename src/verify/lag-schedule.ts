@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { LagControl } from './target.ts'
+import type { LagControl } from './targets/target.ts'
 
 /** The lag changes in steps. Each lasts a tenth of the run, but at least `MIN_STEP_MS` and at most `MAX_STEP_MS`. */
 const STEPS = 10

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { PRESET_NAMES, type PresetName } from '../database/presets.ts'
 import type { PoolLimits, ToolConfig, ToolDatabase } from './engines/tool-engine.ts'
 import { QUERY_TIMEOUT_MS } from './raw-nodes.ts'
-import type { Target } from './target.ts'
+import type { Target } from './targets/target.ts'
 
 /** The most connections of one `Tidemark` object to one node, besides the one on which it asks for the position. */
 const MAX_CONNECTIONS = 3

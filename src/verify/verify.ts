@@ -24,7 +24,7 @@ import { reportOf, type SkippedPath, type VerifyReport } from './report.ts'
 import { Routers } from './routers.ts'
 import { type Paths as RunPaths, runUsers, sharedSignal } from './run-users.ts'
 import { Scratch } from './scratch.ts'
-import type { Target } from './target.ts'
+import type { Target } from './targets/target.ts'
 
 export type { VerifyReport } from './report.ts'
 

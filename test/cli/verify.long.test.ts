@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFin
 import { describeReport, verdictOf } from '../../src/cli/verify/describe-report.ts'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
 import { postgres } from '../../src/verify/engines/postgres.ts'
-import { LagInjector } from '../../src/verify/lag-injector.ts'
+import { LagInjector } from '../../src/verify/targets/lag-injector.ts'
 import type { VerifyReport } from '../../src/verify/verify.ts'
 import { until } from '../support/database.ts'
 import { PATIENCE_MS } from '../support/patience.ts'

@@ -31,7 +31,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'a replica serves what has arrived on the primary, although the replica does not have it yet',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.ts',
+        file: 'src/modes/sessions/state/causal-history.ts',
         find: 'joinHistories(own, { ...EMPTY_HISTORY, writes: here })',
         replace: 'own',
       },
@@ -43,7 +43,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'what has arrived in a region counts as arrived after a failover there',
     edits: [
       { file: 'src/modes/regions/arrivals.ts', find: "here.offsetIn(present ?? '') !== undefined && ", replace: '' },
-      { file: 'src/modes/sessions/session/causal-history.ts', find: 'here.offsetIn(timeline) !== undefined', replace: 'true' },
+      { file: 'src/modes/sessions/state/causal-history.ts', find: 'here.offsetIn(timeline) !== undefined', replace: 'true' },
     ],
     focus,
   },

@@ -93,7 +93,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: 'src/modes/sessions/floors/floors.ts', find: 'fork.#ofStore = this.#ofStore', replace: '' },
       {
-        file: 'src/modes/sessions/session/causal-history.ts',
+        file: 'src/modes/sessions/state/causal-history.ts',
         find: 'fork.#history = this.#history',
         replace: 'fork.#history = this.#own',
       },
@@ -105,7 +105,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a session does not get the positions of a session that it merges',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.ts',
+        file: 'src/modes/sessions/state/causal-history.ts',
         find: 'this.#includePositions(other, other.#grewAt)',
         replace: '',
       },
@@ -141,7 +141,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a read also settles doubts that began while it was running',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.ts',
+        file: 'src/modes/sessions/state/causal-history.ts',
         find: 'const current = doubts === this.#doubts',
         replace: 'const current = true',
       },
@@ -177,7 +177,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'reads do not wait for the positions that the session has read before',
     edits: [
       {
-        file: 'src/modes/sessions/session/causal-history.ts',
+        file: 'src/modes/sessions/state/causal-history.ts',
         find: 'this.join({ ...EMPTY_HISTORY, reads: position })',
         replace: '',
       },

@@ -1,5 +1,5 @@
 import type { PathReport, RegionsReport, VerifyReport } from '../../verify/report.ts'
-import type { Target } from '../../verify/target.ts'
+import type { Target } from '../../verify/targets/target.ts'
 import { duration } from '../format.ts'
 import { type Cell, type Column, table } from '../table.ts'
 import type { Paint } from '../terminal.ts'

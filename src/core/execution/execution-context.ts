@@ -2,11 +2,11 @@
 
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
+import type { Engine, EngineNode, FullServerRules, Lease, NodeSpec } from '../engine/engine.ts'
 import type { AdmissionOptions } from '../fairness/admission.ts'
 import type { Node } from '../node/node.ts'
 import type { Ladder } from '../routing/ladder.ts'
 import type { Router } from '../walk/router.ts'
-import type { Engine, EngineNode, FullServerRules, Lease, NodeSpec } from './engine.ts'
 import type { LostWriteDetector } from './lost-write-detector.ts'
 import type { RetryRule } from './replica-errors.ts'
 

@@ -13,9 +13,9 @@
  * A waiting request holds no connection and no slot. `failover-retry.ts` decides which requests may wait.
  */
 
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import { type FailoverWaitState, publish } from '../events/events.ts'
 import type { Node } from '../node/node.ts'
-import type { EngineNode, Lease } from './engine.ts'
 import type { ExecutionContext } from './execution-context.ts'
 
 /** Further requests fail at once. */

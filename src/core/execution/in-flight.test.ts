@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { answer, clusterAt, fallSilent, T1, T2 } from '../../../test/core/fixtures.ts'
 import type { Cluster } from '../cluster/cluster.ts'
+import type { Lease } from '../engine/engine.ts'
 import { Node } from '../node/node.ts'
-import type { Lease } from './engine.ts'
 import { InFlight, type Use } from './in-flight.ts'
 
 let cluster: Cluster

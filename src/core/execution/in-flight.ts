@@ -1,8 +1,8 @@
 /** Notes which connections are in use, and cuts them when their server was replaced or cannot be reached. */
 
 import type { Cluster } from '../cluster/cluster.ts'
+import type { Lease } from '../engine/engine.ts'
 import type { Node } from '../node/node.ts'
-import type { Lease } from './engine.ts'
 import { OutcomeUnknownError } from './errors.ts'
 
 /** Stands for the successor of a deposed primary, until that one takes writes. */

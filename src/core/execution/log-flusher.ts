@@ -14,9 +14,9 @@
  */
 
 import { inBackground } from '../context/in-background.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import { describeError } from '../support/describe-error.ts'
 import type { Timer } from '../time/clock.ts'
-import type { EngineNode, Lease } from './engine.ts'
 import type { ExecutionContext } from './execution-context.ts'
 
 /** The range of the delay for a position that a caller waits for. */

@@ -5,8 +5,9 @@
  * crash. A time limit would let it crash the server after each restart. So a read runs at most once on each replica, and twice
  * on the primary, where the second execution lets it survive a failover. Waits, and attempts that were not sent, do not count.
  */
+
+import type { Engine } from '../engine/engine.ts'
 import type { Node } from '../node/node.ts'
-import type { Engine } from './engine.ts'
 import { OutcomeUnknownError } from './errors.ts'
 
 const MAX_ON_PRIMARY = 2

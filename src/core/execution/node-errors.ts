@@ -1,11 +1,11 @@
 /** Decides after an error whether its node counts as unreachable, and whether another node may serve the read. */
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
+import type { Engine } from '../engine/engine.ts'
 import type { Node } from '../node/node.ts'
 import { Reroute } from '../routing/reroute.ts'
 import { untilAborted } from '../time/until-aborted.ts'
 import { explainConnectError, markConnectError } from './connect-errors.ts'
-import type { Engine } from './engine.ts'
 
 export interface NodeErrorsContext {
   readonly engine: Pick<Engine, 'rerouteReasonOf'>

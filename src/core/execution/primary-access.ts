@@ -3,6 +3,8 @@
  * there must still take writes, in the timeline that Tidemark knows as the present one.
  */
 
+import { acquireFrom } from '../engine/acquire-from.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { ConnectionWait } from '../fairness/connection-wait.ts'
 import type { Caller } from '../fairness/fair-queue.ts'
 import type { Share } from '../fairness/pool-shares.ts'
@@ -11,8 +13,6 @@ import type { Unsubscribe } from '../node/node-list.ts'
 import type { Position } from '../position/position.ts'
 import { settleWithin } from '../time/settle-within.ts'
 import { untilAborted } from '../time/until-aborted.ts'
-import { acquireFrom } from './acquire-from.ts'
-import type { EngineNode, Lease } from './engine.ts'
 import { NoPrimaryError } from './errors.ts'
 import type { ExecutionContext, NodeLease } from './execution-context.ts'
 import type { FailoverRetry } from './failover-retry.ts'

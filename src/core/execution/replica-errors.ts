@@ -9,12 +9,13 @@
  * While the primary is known to be down, the caller gets the replica's error at once, unless `failoverWaitMs` lets it wait.
  * Otherwise every malformed id would hang for as long as the primary is silent.
  */
+
+import type { Engine } from '../engine/engine.ts'
 import { publish } from '../events/events.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
 import type { Node } from '../node/node.ts'
 import { Reroute } from '../routing/reroute.ts'
 import { describeError } from '../support/describe-error.ts'
-import type { Engine } from './engine.ts'
 
 /** Each replica gets one line per error code in this time. */
 const LOG_EVERY_MS = 60_000

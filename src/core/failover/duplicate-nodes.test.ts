@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { answer, fallSilent, T2 } from '../../../test/core/fixtures.ts'
 import { Cluster } from '../cluster/cluster.ts'
-import type { Lease } from '../execution/engine.ts'
+import type { Lease } from '../engine/engine.ts'
 import { InFlight } from '../execution/in-flight.ts'
 import { Node } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'

@@ -1,6 +1,6 @@
 /** The mode of statements without a session. A read sees every acknowledged commit, unless it needs none (`eventual`). */
 
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { RequestGate } from '../execution/request-gate.ts'
 import { NO_FENCE } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'

@@ -17,7 +17,7 @@
  * the end of the log that the primary has sent, which no replica can have passed.
  */
 
-import type { EngineNode, LatestAnswer, Lease, ShownCommits } from '../execution/engine.ts'
+import type { EngineNode, LatestAnswer, Lease, ShownCommits } from '../engine/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import type { Guarantee } from '../position/guarantee.ts'

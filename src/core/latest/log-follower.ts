@@ -9,9 +9,9 @@
  * more than it costs (`log-budget.ts`). With `latestByTable: true` it is always followed, within the budget for records.
  */
 
-import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.ts'
+import type { EngineNode, LatestAnswer, Lease } from '../engine/engine.ts'
+import { type ExpectedPart, LogUnavailable } from '../engine/log-part.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
-import { type ExpectedPart, LogUnavailable } from '../execution/log-part.ts'
 import type { Node } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'
 import type { FencePosition } from '../routing/fence.ts'

@@ -1,7 +1,7 @@
 /** Answers questions about positions that arise outside a routed statement. Each one first waits for the request gate. */
 
 import { replicaTarget } from '../cluster/target.ts'
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { PrimaryAccess } from '../execution/primary-access.ts'
 import type { RequestGate } from '../execution/request-gate.ts'

@@ -5,7 +5,7 @@
  * `log-budget.ts` decide when the log is read.
  */
 
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import type { Fence } from '../routing/fence.ts'

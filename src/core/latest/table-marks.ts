@@ -11,7 +11,7 @@
  * (`engines/postgres/connections/internal/table-log.ts`).
  */
 
-import type { LogPart } from '../execution/log-part.ts'
+import type { LogPart } from '../engine/log-part.ts'
 import { UnreadCommits } from './unread-commits.ts'
 
 /** The greatest number of tables and open transactions that are followed. With more, the marks begin anew. */

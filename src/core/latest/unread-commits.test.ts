@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { LogRecord } from '../execution/log-part.ts'
+import type { LogRecord } from '../engine/log-part.ts'
 import { UnreadCommits } from './unread-commits.ts'
 
 const commit = (transaction: string, end: bigint, ...subtransactions: string[]): LogRecord => ({

@@ -14,7 +14,7 @@
  * transaction merely stays unread until the log has passed its answer.
  */
 
-import type { LogPart } from '../execution/log-part.ts'
+import type { LogPart } from '../engine/log-part.ts'
 
 /** Stands for all transactions if the engine cannot name them. */
 const UNNAMED = Symbol('unnamed')

@@ -9,7 +9,7 @@
  * to the primary is closed. So is one to a server that is far behind, or whose clock cannot serve the read, if the address is
  * known to have a better one. While it has none, only the monitor looks for one (`cluster/renewal.ts`).
  */
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import { hasServerOnTime, reachesSkewedServer } from '../node/clock-skew.ts'
 import { isUnfit } from '../node/known-servers.ts'

@@ -16,8 +16,9 @@
  *
  * **Known limit.** A clock that is set back is noticed by the next poll.
  */
+
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { OperatorLog } from '../events/operator-log.ts'
-import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import { clockOf, clockSkewOf, isTooSkewed, MAX_CLOCK_BEHIND_MS, type Reached } from '../node/clock-skew.ts'
 import type { Node } from '../node/node.ts'

@@ -1,6 +1,6 @@
 /** A step that brings its own way to connect. The router's `Gather` omits that part, because routing knows no connections. */
 
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Gather } from '../routing/ladder.ts'
 import type { Attempt } from '../seam/attempt.ts'

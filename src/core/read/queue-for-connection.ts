@@ -1,7 +1,7 @@
 /** A read's wait in a pool's queue. Meanwhile it may leave an overloaded replica, or a full primary. */
 
-import { acquireFrom } from '../execution/acquire-from.ts'
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import { acquireFrom } from '../engine/acquire-from.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import { Reroute } from '../routing/reroute.ts'
 import type { Attempt } from '../seam/attempt.ts'

@@ -1,6 +1,6 @@
 /** Runs reads for engines that send with promises. `reading.ts` has the order of a read. */
 
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import { FailoverRetry } from '../execution/failover-retry.ts'
 import type { Caller } from '../fairness/fair-queue.ts'
 import { isReadPool, READ_POOL } from '../fairness/pool-shares.ts'

@@ -4,7 +4,7 @@
  *
  * They only route. So they leave a read alone that has asked for no guarantee, or that the primary cannot take over.
  */
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { AnsweredRead } from '../latest/held-commits.ts'
 import type { Reached } from '../node/clock-skew.ts'
 import type { Node } from '../node/node.ts'

@@ -11,7 +11,7 @@
  * **This fails no read.** A read leaves only if a replica will serve it. An author whose write no replica has keeps waiting.
  */
 
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import { isLongSilent } from '../execution/slow-address.ts'
 import { opens } from '../routing/fence.ts'
 import { isReadable } from '../routing/pick-replica.ts'

@@ -1,7 +1,7 @@
 /** Checks once more whether a node may serve a read, when the read has got a connection to it. */
 
 import type { Cluster } from '../cluster/cluster.ts'
-import type { Lease } from '../execution/engine.ts'
+import type { Lease } from '../engine/engine.ts'
 import type { Node } from '../node/node.ts'
 import { type Fence, opens } from '../routing/fence.ts'
 import type { Rung } from '../routing/ladder.ts'

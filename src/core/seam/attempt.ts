@@ -1,7 +1,7 @@
 /** The state of a read at one destination, and the checks that depend only on that state. `reading.ts` has their order. */
 
 import type { Cluster } from '../cluster/cluster.ts'
-import type { Lease } from '../execution/engine.ts'
+import type { Lease } from '../engine/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Use } from '../execution/in-flight.ts'
 import type { Source } from '../node/source.ts'

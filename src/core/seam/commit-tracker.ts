@@ -3,7 +3,7 @@
  * With the default options nobody needs a commit's position, so a statement has no tracker.
  */
 
-import type { Lease } from '../execution/engine.ts'
+import type { Lease } from '../engine/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Sent, WritePlan } from './sent.ts'
 

@@ -8,8 +8,8 @@
  * A mode holds no decision: a session's guarantee and the option `useReplicas` may change between two calls.
  */
 
+import type { Lease } from '../engine/engine.ts'
 import type { Outcome } from '../events/outcome.ts'
-import type { Lease } from '../execution/engine.ts'
 import type { PrimaryUser } from '../execution/primary-access.ts'
 import type { Fence } from '../routing/fence.ts'
 import type { Ladder } from '../routing/ladder.ts'

@@ -3,8 +3,8 @@
  * nothing depends on earlier statements, so a read has no tracker.
  */
 
+import type { Lease } from '../engine/engine.ts'
 import type { Outcome } from '../events/outcome.ts'
-import type { Lease } from '../execution/engine.ts'
 import type { Node } from '../node/node.ts'
 import type { Source } from '../node/source.ts'
 import type { Fence } from '../routing/fence.ts'

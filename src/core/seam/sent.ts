@@ -1,6 +1,6 @@
 /** How a statement is sent to the primary, and its result, also if the server's answer was lost. */
 
-import type { Lease } from '../execution/engine.ts'
+import type { Lease } from '../engine/engine.ts'
 import type { OutcomeUnknownError } from '../execution/errors.ts'
 import type { Position } from '../position/position.ts'
 import type { WritePolicy } from './write-policy.ts'

@@ -1,6 +1,6 @@
+import type { Lease } from '../engine/engine.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
-import type { Lease } from '../execution/engine.ts'
 import type { NodeLease } from '../execution/execution-context.ts'
 import type { Share } from '../fairness/pool-shares.ts'
 import type { ScopeId } from '../position/scope-id.ts'

@@ -5,7 +5,7 @@
  */
 
 import type { Cluster, Decision } from '../cluster/cluster.ts'
-import type { EngineNode } from '../execution/engine.ts'
+import type { EngineNode } from '../engine/engine.ts'
 import type { Node } from '../node/node.ts'
 import type { Clock } from '../time/clock.ts'
 

@@ -2,7 +2,7 @@
 import { type Authority, AuthorityFollower } from '../cluster/authority.ts'
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
-import type { EngineNode } from '../execution/engine.ts'
+import type { EngineNode } from '../engine/engine.ts'
 import type { Clock } from '../time/clock.ts'
 
 interface FollowerParts {

@@ -2,7 +2,7 @@
 
 import type { Cluster } from '../cluster/cluster.ts'
 import type { Monitor } from '../cluster/monitor.ts'
-import type { Engine, EngineNode, NodeSpec } from '../execution/engine.ts'
+import type { Engine, EngineNode, NodeSpec } from '../engine/engine.ts'
 import type { Node } from '../node/node.ts'
 import { skippedNodeWarning } from '../notices/start-checks.ts'
 import { describeValue } from '../support/describe-value.ts'

@@ -5,7 +5,7 @@
  * READ COMMITTED each further read takes another one. On the primary they would show later commits.
  */
 
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import type { PositionChecks } from '../latest/position-checks.ts'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'

@@ -1,5 +1,5 @@
 /** The checks of `read/same-answer.ts`, for one statement of a transaction on a replica. */
-import type { EngineNode, Lease } from '../execution/engine.ts'
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { HeldCommits } from '../latest/held-commits.ts'
 import { ClockCheck } from '../read/clock-check.ts'

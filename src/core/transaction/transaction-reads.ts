@@ -1,9 +1,9 @@
 /** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
 
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import { publish } from '../events/events.ts'
 import type { FallbackReason, Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
-import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import { noteRead, type PrimaryRead } from '../read/read-on-primary.ts'

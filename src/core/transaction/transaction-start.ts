@@ -1,7 +1,7 @@
 /** What a `Transaction` is made from: its connection, and how the ladder has routed it. */
 
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { Outcome } from '../events/outcome.ts'
-import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import type { InFlight, Use } from '../execution/in-flight.ts'
 import { checkPrimary } from '../execution/node-errors.ts'

@@ -1,7 +1,7 @@
 /** Chooses the server for a transaction, and takes the connection that the `Transaction` keeps. */
 
+import type { EngineNode, Lease } from '../engine/engine.ts'
 import type { Served } from '../events/outcome.ts'
-import type { EngineNode, Lease } from '../execution/engine.ts'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.ts'
 import { FailoverRetry } from '../execution/failover-retry.ts'
 import type { PrimaryNeed } from '../execution/failover-wait.ts'

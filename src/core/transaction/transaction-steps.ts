@@ -1,8 +1,8 @@
 /** What an engine and a `Transaction` tell each other about a kept connection and its statements. */
 
+import type { Lease } from '../engine/engine.ts'
 import type { Outcome } from '../events/outcome.ts'
 import type { PrimaryReason } from '../events/primary-reason.ts'
-import type { Lease } from '../execution/engine.ts'
 import type { TokenlessGuarantee } from '../position/guarantee.ts'
 import type { Position } from '../position/position.ts'
 import type { ScopeId } from '../position/scope-id.ts'

@@ -13,12 +13,12 @@
  * **Order of reading.** `transaction-steps.ts` (the engine's side), `run` and `#end` in this file, `transaction-reads.ts`
  * (outcomes), `latest-snapshots.ts` (on a replica). `npm run trace -- transaction` prints the calls.
  *
- * The engine moves a read-only transaction between servers (`engines/sql/pool/movable-transaction.ts`). A transaction that cannot
+ * The engine moves a read-only transaction between servers (`engines/sql/pool/transactions/movable-transaction.ts`). A transaction that cannot
  * move any more is *pinned* to its replica. (A pinned *client* is one that keeps its connection to the primary.)
  */
 
+import type { Lease } from '../engine/engine.ts'
 import type { Outcome } from '../events/outcome.ts'
-import type { Lease } from '../execution/engine.ts'
 import { OutcomeUnknownError } from '../execution/errors.ts'
 import type { FailoverWait } from '../execution/failover-wait.ts'
 import type { InFlight, Use } from '../execution/in-flight.ts'

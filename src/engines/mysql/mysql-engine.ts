@@ -22,7 +22,7 @@
  */
 import type { PoolOptions } from 'mysql2'
 import { type Authority, authorityLimitMs } from '../../core/cluster/authority.ts'
-import type { Engine } from '../../core/execution/engine.ts'
+import type { Engine } from '../../core/engine/engine.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { DEFAULTS } from '../sql/config/config.ts'

@@ -1,7 +1,7 @@
 /** The functions by which `src/core`, the part of Tidemark for any kind of database, uses PostgreSQL. */
 
-import type { Engine } from '../../core/execution/engine.ts'
-import { LogUnavailable } from '../../core/execution/log-part.ts'
+import type { Engine } from '../../core/engine/engine.ts'
+import { LogUnavailable } from '../../core/engine/log-part.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import { connectLimitOf } from '../sql/config/config.ts'
 import type { PostgresNodeSpec, TidemarkConfig } from './config.ts'

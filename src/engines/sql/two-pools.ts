@@ -15,7 +15,7 @@ import type { PoolKind } from './dialect.ts'
 import type { PoolSide } from './options/query-options.ts'
 import { sideOfNode } from './options/side-of-node.ts'
 import { OpenWork } from './send/open-work.ts'
-import { refuseGivenPools } from './send/refusals.ts'
+import { refuseGivenPools } from './send/read-pool/refusals.ts'
 
 export const KINDS: Readonly<Record<PoolSide, PoolKind>> = Object.freeze({
   primary: { side: 'primary', share: 'write' },

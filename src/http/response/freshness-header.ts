@@ -1,5 +1,5 @@
 /** Reports `session.freshness` to the client. */
-import { type Freshness, isWorse } from '../../modes/sessions/session/freshness.ts'
+import { type Freshness, isWorse } from '../../modes/sessions/state/freshness.ts'
 import type { HeaderWriter } from '../protocol/headers.ts'
 import { isForSharedCaches, keepFromSharedCaches } from './cache-control.ts'
 

@@ -15,8 +15,8 @@
 
 import { Position } from '../../core/position/position.ts'
 import type { Author, KeptValue, KeptWrite } from '../session-cache/session-cache.ts'
-import type { PutHolder } from '../sessions/session/put-origins.ts'
 import type { Session } from '../sessions/session/session.ts'
+import type { PutHolder } from '../sessions/state/put-origins.ts'
 import { keepWritten, type OwnValuesContext } from './own-values.ts'
 
 /** What a statement has done to its transaction. */

@@ -1,8 +1,8 @@
 /** The values of `session.put()` and `session.cached()`, which enter and leave the session cache without a statement. */
 
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import { publish } from '../../core/events/events.ts'
 import type { Outcome } from '../../core/events/outcome.ts'
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import { isTokenless } from '../../core/position/guarantee.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
 import { type Ladder, rulesOf } from '../../core/routing/ladder.ts'

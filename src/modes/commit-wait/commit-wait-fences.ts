@@ -1,6 +1,6 @@
 /** The fence of a read with commit wait: a recent position of the primary (`recent-fences.ts`), or else that of `latest`. */
 
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { ExecutionContext } from '../../core/execution/execution-context.ts'
 import { fenceAt, type LatestFences } from '../../core/latest/latest-fences.ts'
 import { Position } from '../../core/position/position.ts'

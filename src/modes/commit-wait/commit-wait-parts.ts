@@ -1,8 +1,8 @@
 /** Connects the entries of commit wait to an engine. */
 
 import { inBackground } from '../../core/context/in-background.ts'
+import type { EntryBoard } from '../../core/engine/entry-board.ts'
 import type { OperatorLog } from '../../core/events/operator-log.ts'
-import type { EntryBoard } from '../../core/execution/entry-board.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
 import { usesOnlyPrimary } from '../../core/routing/primary.ts'

@@ -1,6 +1,6 @@
 /** The entry that each process with commit wait publishes on the primary, and its text. `in-sync.ts` has the rules. */
 import { createHash } from 'node:crypto'
-import type { ShownEntry } from '../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../core/engine/entry-board.ts'
 
 /** A process extends its waits by this fraction, because its clock may run faster than another process's. */
 export const CLOCK_MARGIN = 0.05

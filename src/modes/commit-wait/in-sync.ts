@@ -41,7 +41,7 @@
  */
 
 import { inBackground } from '../../core/context/in-background.ts'
-import type { EntriesAnswer, EntryBoard } from '../../core/execution/entry-board.ts'
+import type { EntriesAnswer, EntryBoard } from '../../core/engine/entry-board.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Timer } from '../../core/time/clock.ts'
 import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../../core/time/moment.ts'

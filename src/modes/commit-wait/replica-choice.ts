@@ -11,7 +11,7 @@
  * Leaving it out is safe by rule 2 of `in-sync.ts`. A reader that has not seen this entry is covered by `WaitList.inherit`.
  */
 
-import type { EntryBoard } from '../../core/execution/entry-board.ts'
+import type { EntryBoard } from '../../core/engine/entry-board.ts'
 import type { Node } from '../../core/node/node.ts'
 import { RecentMap } from '../../core/support/recent-map.ts'
 import { ALL_SERVERS, type Entry, keyOf, MAX_SERVERS, type OtherEntry, whoSkips } from './entry.ts'

@@ -11,7 +11,7 @@ import type { Position } from '../../core/position/position.ts'
 import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import type { Router } from '../../core/walk/router.ts'
-import type { LastWrite } from '../sessions/session/last-write.ts'
+import type { LastWrite } from '../sessions/state/last-write.ts'
 import { NotAppliedError, termsOf } from '../strategies/policy-terms.ts'
 
 export interface AcknowledgementContext {

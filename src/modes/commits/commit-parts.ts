@@ -1,4 +1,4 @@
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { CommitWait } from '../commit-wait/commit-wait.ts'
 import type { ModeContext } from '../mode-context.ts'
 import type { Callers } from '../order/callers.ts'

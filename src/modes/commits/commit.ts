@@ -25,8 +25,8 @@ import { keepWritten } from '../caches/own-values.ts'
 import { waitsWith } from '../commit-wait/commit-wait.ts'
 import { policyOf } from '../mode-context.ts'
 import type { KeptValue, KeptWrite } from '../session-cache/session-cache.ts'
-import type { LastWrite } from '../sessions/session/last-write.ts'
 import type { Session } from '../sessions/session/session.ts'
+import type { LastWrite } from '../sessions/state/last-write.ts'
 import type { CommitParts } from './commit-parts.ts'
 
 /** How a transaction has ended. */

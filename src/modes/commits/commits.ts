@@ -1,16 +1,16 @@
 /** Does the work after a commit: the session remembers the write's position, and the caller waits for the write policy. */
 
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
+import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../../core/engine/position-of-writer.ts'
 import { publish } from '../../core/events/events.ts'
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
-import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../../core/execution/position-of-writer.ts'
 import type { Node } from '../../core/node/node.ts'
 import { MAX_OFFSET, Position } from '../../core/position/position.ts'
 import type { ScopeId } from '../../core/position/scope-id.ts'
 import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import { settleWithin } from '../../core/time/settle-within.ts'
 import type { ModeContext } from '../mode-context.ts'
-import type { LastWrite } from '../sessions/session/last-write.ts'
 import type { Session } from '../sessions/session/session.ts'
+import type { LastWrite } from '../sessions/state/last-write.ts'
 import { acknowledge, isReportedAsFailed, throwUnreached } from './acknowledgement.ts'
 
 /** How a commit was sent, and whether the server acknowledged it. */

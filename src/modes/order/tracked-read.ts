@@ -7,8 +7,8 @@
  * transaction in the proxy can be bound by both.
  */
 
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { Outcome } from '../../core/events/outcome.ts'
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import type { Node } from '../../core/node/node.ts'
 import { type Source, sourceOf } from '../../core/node/source.ts'
 import type { Fence } from '../../core/routing/fence.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { answer, clusterAt } from '../../../test/core/fixtures.ts'
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { Node } from '../../core/node/node.ts'
 import { NO_FENCE } from '../../core/routing/fence.ts'
 import { Reroute } from '../../core/routing/reroute.ts'

@@ -5,8 +5,8 @@
  */
 
 import type { Cluster } from '../../core/cluster/cluster.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import { publish, type RerouteReason } from '../../core/events/events.ts'
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
 import type { NodeLease } from '../../core/execution/execution-context.ts'
 import type { Node } from '../../core/node/node.ts'
 import { Position } from '../../core/position/position.ts'

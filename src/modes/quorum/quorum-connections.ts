@@ -8,8 +8,8 @@
  * A read that the primary can take over leaves at the timeout, as any read leaves an overloaded replica.
  */
 
-import { acquireFrom } from '../../core/execution/acquire-from.ts'
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import { acquireFrom } from '../../core/engine/acquire-from.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { SeparatePool, Share } from '../../core/fairness/pool-shares.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { ReadingParts } from '../../core/read/read-request.ts'

@@ -24,7 +24,7 @@
  * here too.
  */
 import type { Cluster } from '../../core/cluster/cluster.ts'
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { Node } from '../../core/node/node.ts'
 import { Position } from '../../core/position/position.ts'
 import { type Observation, splitTimeline } from '../../core/position/timeline.ts'

@@ -1,4 +1,4 @@
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { NodeLease } from '../../core/execution/execution-context.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { ConnectingStep } from '../../core/read/own-connection.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { SECRET, T1, T2 } from '../../../test/core/fixtures.ts'
-import type { Lease } from '../../core/execution/engine.ts'
+import type { Lease } from '../../core/engine/engine.ts'
 import { Position } from '../../core/position/position.ts'
 import { VirtualClock } from '../../core/time/virtual-clock.ts'
 import { Session } from '../sessions/session/session.ts'

@@ -1,4 +1,4 @@
-import type { Lease } from '../../core/execution/engine.ts'
+import type { Lease } from '../../core/engine/engine.ts'
 import type { Session } from '../sessions/session/session.ts'
 
 /**

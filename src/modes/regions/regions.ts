@@ -10,7 +10,7 @@
  *
  * **If it does not arrive,** because the other region cannot be reached or replication stands still, the request goes
  * on without it. As long as that lasts, the outcome of a read and `session.lastWrite` say so. The token keeps the
- * position. The request does not wait for that region again (`session/failed-waits.ts`).
+ * position. The request does not wait for that region again (`state/failed-waits.ts`).
  *
  * **Example.** Ann writes in Europe at LSN 90, and reads in America. Her write arrives there at LSN 500, so her fence is 500.
  *
@@ -37,9 +37,9 @@ import { Position, type PositionEntry } from '../../core/position/position.ts'
 import { splitTimeline } from '../../core/position/timeline.ts'
 import type { WritePolicy } from '../../core/seam/write-policy.ts'
 import type { Clock } from '../../core/time/clock.ts'
-import { type CausalHistory, type HeardFromRemote, SOMEWHERE } from '../sessions/session/causal-history.ts'
-import type { RegionWait } from '../sessions/session/served-reads.ts'
 import type { Session, SessionOptions, Tokens } from '../sessions/session/session.ts'
+import { type CausalHistory, type HeardFromRemote, SOMEWHERE } from '../sessions/state/causal-history.ts'
+import type { RegionWait } from '../sessions/state/served-reads.ts'
 import { allWrites, EMPTY_HISTORY, type History, mapHistory, someTimeline } from '../sessions/token/history.ts'
 import { isAppliedOnAll } from '../strategies/applied-on.ts'
 import { Arrivals } from './arrivals.ts'

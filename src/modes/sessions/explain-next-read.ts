@@ -16,10 +16,10 @@ import { needsPrimaryForFloor, withPrimaryLast } from '../strategies/with-primar
 import { fenceOf } from './fences/fence-of.ts'
 import { withFloor } from './fences/floors.ts'
 import { SESSION_OPTIONS } from './needs/session-options.ts'
-import { CausalHistory } from './session/causal-history.ts'
 import { ClientTokens } from './session/client-tokens.ts'
 import type { SessionContext } from './session/session.ts'
-import { userOf } from './session/user-id.ts'
+import { CausalHistory } from './state/causal-history.ts'
+import { userOf } from './state/user-id.ts'
 import { isUnsignedMarker, withoutStamp } from './token/cookie-value.ts'
 
 export interface ExplainOptions {

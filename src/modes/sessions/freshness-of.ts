@@ -5,7 +5,7 @@ import { Position } from '../../core/position/position.ts'
 import { entriesOf, type Fence } from '../../core/routing/fence.ts'
 import type { ReadNeeds } from '../../core/seam/read-needs.ts'
 import { SESSION_CACHE } from '../../core/walk/outcome-of.ts'
-import type { Freshness } from './session/freshness.ts'
+import type { Freshness } from './state/freshness.ts'
 
 /**
  * The outcome alone is not enough. It also says `eventual` if the read has opted out, or if `stale()` has chosen a replica that

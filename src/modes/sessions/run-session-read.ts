@@ -1,6 +1,6 @@
 /** Runs a session's read from the session cache, or from any replica while there is no primary, where its needs allow that. */
 
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import { isTokenless } from '../../core/position/guarantee.ts'
 import type { CachedResult } from '../../core/seam/cached-result.ts'
 import type { ModeRead, RunRead } from '../../core/seam/mode.ts'

@@ -6,7 +6,7 @@
  * - The session has written in another region: until the write has arrived here, or a time limit ends (`regions/regions.ts`).
  */
 
-import type { EngineNode, Lease } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../core/engine/engine.ts'
 import type { Admission } from '../../core/fairness/admission.ts'
 import type { Purpose } from '../../core/seam/mode.ts'
 import { untilAborted } from '../../core/time/until-aborted.ts'

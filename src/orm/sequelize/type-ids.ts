@@ -4,7 +4,7 @@
  * Sequelize loads the ids at its first query, and after it has created an enum. `attach()` loads them too, but an application may
  * run its migrations after that.
  */
-import type { Lease } from '../../core/execution/engine.ts'
+import type { Lease } from '../../core/engine/engine.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { settleWithin } from '../../core/time/settle-within.ts'
 import type { Attachment } from '../attach/attachment.ts'

@@ -16,8 +16,8 @@ import { Refusal, wireText } from '../wire/index.ts'
 import { userSuffixOf } from './addresses.ts'
 import type { ProxyNode, SocketLease } from './engine.ts'
 import { FullReplicas } from './full-replicas.ts'
-import { ServerConnection } from './server-connection.ts'
 import { SocketCheck } from './socket-check.ts'
+import { ServerConnection } from './wire/server-connection.ts'
 
 export type ProxyDatabase = Database<SocketLease, PostgresNodeSpec, ProxyNode>
 

@@ -5,8 +5,8 @@
 
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../core/cluster/cluster.ts'
-import type { Engine, EngineNode, LatestAnswer, Lease, ShownCommits } from '../../core/execution/engine.ts'
-import type { ExpectedPart } from '../../core/execution/log-part.ts'
+import type { Engine, EngineNode, LatestAnswer, Lease, ShownCommits } from '../../core/engine/engine.ts'
+import type { ExpectedPart } from '../../core/engine/log-part.ts'
 import type { Node } from '../../core/node/node.ts'
 import type { Observation } from '../../core/position/timeline.ts'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.ts'

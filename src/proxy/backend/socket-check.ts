@@ -16,7 +16,7 @@ import { COMMIT_WAIT } from '../sql/own-settings.ts'
 import { Refusal } from '../wire/index.ts'
 import { Starts } from './addresses.ts'
 import { incarnationOf, type ProxyNode, type SocketLease } from './engine.ts'
-import type { ServerConnection } from './server-connection.ts'
+import type { ServerConnection } from './wire/server-connection.ts'
 
 /** Every user may ask this, unless an administrator has revoked a function. */
 const CHECK = `select extract(epoch from pg_catalog.pg_postmaster_start_time()), pg_catalog.pg_is_in_recovery(),

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { loadParser } from '../../engines/postgres/statement/index.ts'
-import { parse } from '../../engines/postgres/statement/text/parser.ts'
+import { parse } from '../../engines/postgres/statement/parser/parser.ts'
 import { withoutStandardValues } from '../../engines/postgres/without-values.ts'
 import { shapeOf, UNKNOWN } from './shape.ts'
 

@@ -3,7 +3,7 @@
  * `testEngine` can test the engine.
  */
 
-import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
+import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/engine/engine.ts'
 import type { Ladder } from '../../core/routing/ladder.ts'
 import type { Clock } from '../../core/time/clock.ts'
 import type { Executor } from '../../database/public-executor.ts'

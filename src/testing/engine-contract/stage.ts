@@ -1,7 +1,7 @@
 /** Helpers for the tests of an engine: a cluster, `Database` objects that close after the test, and waits with a deadline. */
 import assert from 'node:assert/strict'
 import { Cluster } from '../../core/cluster/cluster.ts'
-import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease, NodeSpec } from '../../core/engine/engine.ts'
 import type { Observation } from '../../core/position/timeline.ts'
 import { type Clock, systemClock } from '../../core/time/clock.ts'
 import { within } from '../../core/time/settle-within.ts'

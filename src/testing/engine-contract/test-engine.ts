@@ -1,4 +1,4 @@
-import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.ts'
+import type { EngineNode, Lease, NodeSpec } from '../../core/engine/engine.ts'
 import { ConfigurationError } from '../../core/support/errors.ts'
 import { ENGINE_CONTRACT, missingFor, runCase } from './engine-contract.ts'
 import type { ContractCluster, EngineUnderTest } from './engine-under-test.ts'

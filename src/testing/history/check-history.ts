@@ -1,16 +1,16 @@
 import { describeValue } from '../../core/support/describe-value.ts'
 import { checkOptions, type Kinds } from '../../core/support/options.ts'
+import { checkDeclarations, Isolation } from './checks/isolation.ts'
+import { checkLatest } from './checks/latest.ts'
+import { checkBounds, checkLostWrites, checkPromises } from './checks/promises.ts'
+import { checkSessionGuarantees } from './checks/session-guarantees.ts'
+import { checkSnapshot } from './checks/snapshots.ts'
 import { smallestCounterexample } from './counterexample.ts'
 import { type Finding, Findings, type Tally } from './findings.ts'
 import { History } from './history.ts'
-import { checkDeclarations, Isolation } from './isolation.ts'
-import { checkLatest } from './latest.ts'
-import { checkBounds, checkLostWrites, checkPromises } from './promises.ts'
 import type { HistoryRecord } from './record.ts'
 import type { HistoryReport, RuleReport, Violation } from './report.ts'
 import { RULE_NAMES, type RuleName } from './rules.ts'
-import { checkSessionGuarantees } from './session-guarantees.ts'
-import { checkSnapshot } from './snapshots.ts'
 
 export interface CheckOptions {
   /** The rules to check. Default: all. */

@@ -1,8 +1,8 @@
+import { type KeyLog, SessionLog } from './checks/session-log.ts'
 import { HistoryError } from './history-error.ts'
 import { KeyVersions } from './key-versions.ts'
 import { OperationCounts } from './operation-counts.ts'
 import type { GaugeRecord, HistoryRecord, OperationRecord } from './record.ts'
-import { type KeyLog, SessionLog } from './session-log.ts'
 import type { Key, Version } from './version.ts'
 import { Operation } from './version.ts'
 

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import type { LatestAnswer } from '../../../src/core/execution/engine.ts'
+import type { LatestAnswer } from '../../../src/core/engine/engine.ts'
 import { TableMarks } from '../../../src/core/latest/table-marks.ts'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
 import { tableLogGrantsFor } from '../../../src/engines/postgres/server/grants/table-log-grants.ts'

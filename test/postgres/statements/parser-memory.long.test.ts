@@ -7,7 +7,7 @@ import { DIST } from '../../support/build-once.ts'
 
 /** V8 optimizes synchronously here, so that the result does not depend on the speed of its background threads. */
 async function runWithParser(program: string) {
-  const parser = pathToFileURL(join(DIST, 'engines/postgres/statement/text/parser.js'))
+  const parser = pathToFileURL(join(DIST, 'engines/postgres/statement/parser/parser.js'))
   const source = `import { loadParser, parse } from '${parser}'\n${program}`
   const { stdout } = await promisify(execFile)(process.execPath, ['--wasm-sync-tier-up', '--input-type=module', '-e', source])
   return JSON.parse(stdout)

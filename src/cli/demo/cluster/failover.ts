@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../../testing/index.ts'
-import { receivedByReplicas } from '../../../verify/most-advanced-replica.ts'
+import { receivedByReplicas } from '../../../verify/targets/most-advanced-replica.ts'
 import { serverName } from './server-name.ts'
 
 /**

@@ -1,5 +1,5 @@
 /** Finds what endangers the guarantee on a MySQL or MariaDB server. Pure functions of the servers' answers. */
-import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../../core/engine/entry-board.ts'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.ts'
 import { type ConnectionFailure, connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.ts'
 import { longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.ts'

@@ -1,5 +1,5 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
-import type { EntryBoard } from '../../../core/execution/entry-board.ts'
+import type { EntryBoard } from '../../../core/engine/entry-board.ts'
 import { shownEntries, showText, takeSlot } from '../server/entries.ts'
 import type { RunQuery } from '../server/internal-queries.ts'
 import type { MysqlNode } from './mysql-node.ts'

@@ -1,6 +1,6 @@
 import type { EventEmitter } from 'node:events'
 import type { Connection, QueryOptions } from 'mysql2'
-import { copyValues, isObject } from '../../sql/pool/copy-values.ts'
+import { copyValues, isObject } from '../../sql/pool/queue/copy-values.ts'
 import type { Driver } from './driver.ts'
 import { convertNow, formatNow, type WithText } from './serialize-values.ts'
 

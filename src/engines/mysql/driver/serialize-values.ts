@@ -8,7 +8,7 @@
  */
 import type { Connection } from 'mysql2'
 import { haveSameItems } from '../../../core/support/same-items.ts'
-import { copyValues, isObject } from '../../sql/pool/copy-values.ts'
+import { copyValues, isObject } from '../../sql/pool/queue/copy-values.ts'
 import type { Driver } from './driver.ts'
 
 type Statement = { sql: string; values: unknown; namedPlaceholders?: boolean | undefined }

@@ -12,7 +12,7 @@
  * only if their seal is held. An entry that it cannot read has an empty text.
  */
 import { createHash } from 'node:crypto'
-import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../../core/engine/entry-board.ts'
 import { EXPIRY_MS } from '../../../modes/commit-wait/entry.ts'
 import type { RunQuery } from './internal-queries.ts'
 

@@ -2,7 +2,7 @@
  * Semi-synchronous replication, for `core/latest/held-commits.ts`. With the wait point `AFTER_SYNC`, a primary sends a commit to its
  * replicas, and shows it only when one has acknowledged it. With `AFTER_COMMIT`, MariaDB's default, it shows the commit first.
  */
-import type { LatestAnswer, ShownCommits } from '../../../core/execution/engine.ts'
+import type { LatestAnswer, ShownCommits } from '../../../core/engine/engine.ts'
 import type { Executed } from '../../../core/position/executed.ts'
 import type { Observation } from '../../../core/position/timeline.ts'
 import { isOn, type Row, type RunQuery } from './internal-queries.ts'

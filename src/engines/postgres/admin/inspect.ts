@@ -1,5 +1,5 @@
 import type pg from 'pg'
-import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../../core/engine/entry-board.ts'
 import { describeError } from '../../../core/support/describe-error.ts'
 import type { ConnectionFailure } from '../../sql/admin/connection-problem.ts'
 import type { PostgresNodeSpec } from '../config.ts'

@@ -1,5 +1,5 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
-import type { EntryBoard } from '../../../core/execution/entry-board.ts'
+import type { EntryBoard } from '../../../core/engine/entry-board.ts'
 import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.ts'
 import type { OwnLease } from './application/lease.ts'
 import { runInternalQuery } from './internal/latest-query.ts'

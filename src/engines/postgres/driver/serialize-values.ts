@@ -1,5 +1,5 @@
 /** Makes a statement's values independent of the application's objects: see `copy-values.ts`. */
-import { copyValues } from '../../sql/pool/copy-values.ts'
+import { copyValues } from '../../sql/pool/queue/copy-values.ts'
 import type { Driver } from './driver.ts'
 import type { QueryClass, Wire } from './driver-query.ts'
 

@@ -12,7 +12,7 @@ import {
   type StatementResult,
   type TakeAnswer,
 } from '../../sql/pool/held-connection.ts'
-import { keepsSnapshot } from '../../sql/pool/keep-movable.ts'
+import { keepsSnapshot } from '../../sql/pool/transactions/keep-movable.ts'
 import { asksForReplica } from '../../sql/statement/classified.ts'
 import type { Lease } from '../connections/application/lease.ts'
 import { beginWithSettings, settingsOf } from '../connections/application/transaction-settings.ts'
@@ -24,12 +24,12 @@ import { breaksConnection, isDriverTimeout, isServerError, rerouteReasonOf } fro
 import type { Fetches } from '../driver/plan.ts'
 import type { Reply } from '../driver/steps.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
-import type { CarriedSettings } from '../send/carried-settings.ts'
 import { finish, finishForError } from '../send/interrupt.ts'
-import { byValues, copyOf, effectOf, maySetRole } from '../send/local-settings.ts'
 import { endLongCommit, REMOTE_APPLY_LOCAL } from '../send/remote-apply.ts'
 import { cancelOn } from '../send/routed-reads.ts'
 import { positionIn, queryPosition, sendStatement } from '../send/send.ts'
+import type { CarriedSettings } from '../send/settings/carried-settings.ts'
+import { byValues, copyOf, effectOf, maySetRole } from '../send/settings/local-settings.ts'
 import type { Statements } from '../send/statements.ts'
 import { ServerReplacedError } from '../server/answerer.ts'
 import { OWN_TYPES } from '../server/own-types.ts'

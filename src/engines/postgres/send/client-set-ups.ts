@@ -14,10 +14,10 @@ import { copyResult } from '../driver/copy-result.ts'
 import { type Driver, OWN_TYPES, statementText } from '../driver/driver.ts'
 import type { Reply } from '../driver/steps.ts'
 import type { PostgresTypes } from '../postgres-types.ts'
-import type { CarriedSettings } from './carried-settings.ts'
-import { valuesOf } from './local-settings.ts'
 import { sendStatement } from './send.ts'
-import { adviceForPath, isSamePath, startingPath } from './starting-path.ts'
+import type { CarriedSettings } from './settings/carried-settings.ts'
+import { valuesOf } from './settings/local-settings.ts'
+import { adviceForPath, isSamePath, startingPath } from './settings/starting-path.ts'
 
 type Sent = ClientStatement<PostgresTypes>
 

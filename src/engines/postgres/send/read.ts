@@ -9,8 +9,8 @@ import { ServerReplacedError } from '../server/answerer.ts'
 import { boundIn } from '../server/read-bound.ts'
 import type { Statement } from '../statement/index.ts'
 import { finish, type Sending } from './interrupt.ts'
+import { shortQueriesOf } from './pooler/short-answer.ts'
 import { checkedIn, commitIn, sendStatement } from './send.ts'
-import { shortQueriesOf } from './short-answer.ts'
 
 export interface SendingRead extends Sending {
   /** Returns the statement for the driver. When the read is sent again, its time-out is shorter. */

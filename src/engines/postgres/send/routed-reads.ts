@@ -9,7 +9,7 @@ import type { StatementOptions } from '../../sql/options/query-options.ts'
 import { type Lease, PooledLease } from '../connections/application/lease.ts'
 import type { PostgresNode } from '../connections/postgres-node.ts'
 import { codeOf } from '../driver/driver-errors.ts'
-import type { CarriedSettings } from './carried-settings.ts'
+import type { CarriedSettings } from './settings/carried-settings.ts'
 
 /** A replica may refuse a value that the primary has accepted, such as a new time zone. */
 const INVALID_VALUE = '22023'

@@ -21,10 +21,10 @@ import { boundIn } from '../server/read-bound.ts'
 import { noteFlushed } from '../server/wal/flushed-lsn.ts'
 import { endOfLastRecord, parseLsn } from '../server/wal/lsn.ts'
 import type { Statement } from '../statement/index.ts'
-import { sendCheckedBegin } from './checked-begin.ts'
-import { needsOwnTransaction, refusalWithoutSettings } from './outside-transaction.ts'
-import { sendAndIdentify, shortQueriesOf } from './short-answer.ts'
-import { hidePrefix, withPrefix } from './text-prefix.ts'
+import { sendCheckedBegin } from './pooler/checked-begin.ts'
+import { needsOwnTransaction, refusalWithoutSettings } from './pooler/outside-transaction.ts'
+import { sendAndIdentify, shortQueriesOf } from './pooler/short-answer.ts'
+import { hidePrefix, withPrefix } from './pooler/text-prefix.ts'
 
 export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
   readonly statement: Statement

@@ -19,7 +19,7 @@ export class ServerReplacedError extends Error {
  * Whether two incarnations (texts) name the same life of one server, from a start to the next restart. One text may
  * lack its last part, the start time of the checkpointer. A database session noted that text when its role could not
  * see this time yet. A session ends with the life of its server, so it is the same life. A primary's short answer lacks
- * that part too (`send/short-answer.ts`).
+ * that part too (`send/pooler/short-answer.ts`).
  */
 export function isSameIncarnation(one: string, other: string): boolean {
   return one === other || one.startsWith(`${other}/`) || other.startsWith(`${one}/`)

@@ -1,6 +1,6 @@
 /** An entry of commit wait is the `application_name` of one connection. Every role may see those. */
 
-import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../../core/engine/entry-board.ts'
 import { ENTRY_PREFIX, EXPIRY_MS } from '../../../modes/commit-wait/entry.ts'
 
 /** PostgreSQL has this setting since version 14. */

@@ -8,7 +8,7 @@ export interface Classified extends SqlClassified, SessionUse {
   readonly state: StateUse
   readonly usesClock: boolean
   readonly dependsOnTransaction: boolean
-  /** SQL that must succeed on a replica right before the read: see `catalog/version-check.ts`. Default: none. */
+  /** SQL that must succeed on a replica right before the read: see `verdict/version-check.ts`. Default: none. */
   readonly versionCheck?: string | undefined
   /** Whether it needs the primary only for an exact value, so that a replica's answer is better than an error. Default false. */
   readonly isApproximate?: boolean

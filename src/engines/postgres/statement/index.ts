@@ -17,7 +17,7 @@
  * - **A read that the primary can serve waits for the catalog only briefly** (`catalog-classifier.ts`).
  *   DDL causes a check only when a read needs one. A look-up leaves out the names that a migration's
  *   lock blocks (`beside-locks.ts`).
- * - **One analysis says which settings a statement reads and leaves** (`statement/catalog/reached-use.ts`). It
+ * - **One analysis says which settings a statement reads and leaves** (`statement/verdict/reached-use.ts`). It
  *   follows views, policies, functions, defaults and triggers. Code that it cannot follow counts as
  *   everything.
  * - **In the library, the primary serves while settings differ** (`connections/identify/settings-watch.ts`).
@@ -35,13 +35,13 @@
 export { buildCatalog, Catalog, emptyCatalog } from './catalog/catalog.ts'
 export type { CatalogRow, RunCatalogQuery } from './catalog/catalog-query.ts'
 export { literal, NameList } from './catalog/name-list.ts'
-export type { StateUse } from './catalog/state-use.ts'
-export { tableScopes } from './catalog/table-scopes.ts'
+export { isParserLoaded, loadParser } from './parser/parser.ts'
 export { ClassifiedStatement, STATEMENT_CACHE_DEFAULTS, StatementCache } from './statement-cache.ts'
 export { analyse, unknownStatement } from './text/analyse.ts'
-export { isParserLoaded, loadParser } from './text/parser.ts'
 export { parseSearchPath, type SearchPath, searchPath } from './text/search-path.ts'
 export type { SessionUse } from './text/session-use.ts'
 export type { SettingChange, Statement } from './text/statement.ts'
+export type { StateUse } from './verdict/state-use.ts'
+export { tableScopes } from './verdict/table-scopes.ts'
 export type { CatalogQuery, MonitorSession } from './watch/knowledge.ts'
 export { lookUp } from './watch/look-up.ts'

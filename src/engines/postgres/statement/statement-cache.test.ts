@@ -1,8 +1,8 @@
 import { beforeAll, expect, test } from 'vitest'
 import { buildCatalog, emptyCatalog } from './catalog/catalog.ts'
+import { loadParser } from './parser/parser.ts'
 import { ClassifiedStatement, StatementCache } from './statement-cache.ts'
 import { analyse } from './text/analyse.ts'
-import { loadParser } from './text/parser.ts'
 
 beforeAll(loadParser)
 

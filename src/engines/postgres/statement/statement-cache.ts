@@ -1,18 +1,18 @@
 /** Caches the results of parsing SQL texts, and of looking up their names in PostgreSQL's catalog. */
 import { LRUCache } from 'lru-cache'
 import type { Catalog } from './catalog/catalog.ts'
-import { reachedUse } from './catalog/reached-use.ts'
-import { reachesCode } from './catalog/reaches-code.ts'
-import { type StateUse, stateUse } from './catalog/state-use.ts'
-import { tableScopes } from './catalog/table-scopes.ts'
-import { isProvenRead, refusal, type StandbyVerdict, standbyVerdict, writesElsewhere } from './catalog/verdict.ts'
-import { versionCheckOf } from './catalog/version-check.ts'
+import { CRASHED, isParserUsable, PAUSED, requireParser } from './parser/parser.ts'
 import { analyse, unknownStatement } from './text/analyse.ts'
 import { MAX_SHORTENED, shortened, skimmed } from './text/long-text.ts'
-import { CRASHED, isParserUsable, PAUSED, requireParser } from './text/parser.ts'
 import type { SessionUse } from './text/session-use.ts'
 import { holdsForAllValues, shapeOf } from './text/shape.ts'
 import type { Statement } from './text/statement.ts'
+import { reachedUse } from './verdict/reached-use.ts'
+import { reachesCode } from './verdict/reaches-code.ts'
+import { type StateUse, stateUse } from './verdict/state-use.ts'
+import { tableScopes } from './verdict/table-scopes.ts'
+import { isProvenRead, refusal, type StandbyVerdict, standbyVerdict, writesElsewhere } from './verdict/verdict.ts'
+import { versionCheckOf } from './verdict/version-check.ts'
 
 /**
  * The facts about one SQL text that depend on PostgreSQL's catalog, such as whether it may run on a standby. Each

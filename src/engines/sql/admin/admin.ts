@@ -1,6 +1,6 @@
 /** What `tidemark status` asks of an engine. */
 import type { AuthorityStatus } from '../../../core/cluster/authority.ts'
-import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../../core/engine/entry-board.ts'
 import type { DatabaseConfig } from '../../../database/database-config.ts'
 import type { NodeStatus } from '../../../database/node-status.ts'
 

@@ -1,6 +1,6 @@
 /** What the entries of commit wait on the primary tell of its replicas. An entry lists replicas, and gives no reasons. */
 
-import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../../core/engine/entry-board.ts'
 import { entryOf, keyOf, whoSkips } from '../../../modes/commit-wait/entry.ts'
 import type { Problem } from './admin.ts'
 

@@ -1,6 +1,6 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
 
-import type { ShownEntry } from '../../../core/execution/entry-board.ts'
+import type { ShownEntry } from '../../../core/engine/entry-board.ts'
 import { isTooSkewed } from '../../../core/node/clock-skew.ts'
 import { LAG_DEFAULTS } from '../../../core/node/lag-limits.ts'
 import { duration } from '../../../core/time/duration.ts'

@@ -1,5 +1,5 @@
 /** Turns the addresses of the configuration, as people write them, into one specification for each server. */
-import type { NodeSpec } from '../../../core/execution/engine.ts'
+import type { NodeSpec } from '../../../core/engine/engine.ts'
 import { isObject } from '../../../core/support/describe-value.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { FLAG, NAME, number, object, TEXT } from '../../../core/support/kinds.ts'

@@ -1,7 +1,7 @@
 /** Tries at the start whether a pool can open its own connections to the primary, because a read may first move days later. */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
-import { acquireFrom } from '../../../core/execution/acquire-from.ts'
-import type { EngineNode } from '../../../core/execution/engine.ts'
+import { acquireFrom } from '../../../core/engine/acquire-from.ts'
+import type { EngineNode } from '../../../core/engine/engine.ts'
 import type { SeparatePool } from '../../../core/fairness/pool-shares.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 

@@ -1,9 +1,9 @@
 /** Logs why a pool does without a replica (`core/node/node-view.ts`), and finds out when that difference has ended. */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
 import { inBackground } from '../../../core/context/in-background.ts'
+import { acquireFrom } from '../../../core/engine/acquire-from.ts'
+import type { EngineNode } from '../../../core/engine/engine.ts'
 import type { OperatorLog } from '../../../core/events/operator-log.ts'
-import { acquireFrom } from '../../../core/execution/acquire-from.ts'
-import type { EngineNode } from '../../../core/execution/engine.ts'
 import { READ_POOL, type Share } from '../../../core/fairness/pool-shares.ts'
 import type { Node } from '../../../core/node/node.ts'
 import type { Clock } from '../../../core/time/clock.ts'

@@ -1,6 +1,6 @@
 /**
  * Counts the statements that give sessions new positions, for `db.frequentWrites()`. It looks at no replica, so the list is the
- * same at any lag. `pool/transaction-writes.ts` keeps a transaction's statements until their commit.
+ * same at any lag. `pool/transactions/transaction-writes.ts` keeps a transaction's statements until their commit.
  */
 import { type FrequentWrite, listedText, PrimaryStatements } from '../../../core/events/primary-statements.ts'
 import type { Session } from '../../../modes/sessions/session/session.ts'

@@ -1,6 +1,6 @@
 /** Lets a signal or a timeout end a running statement. */
 
-import type { Lease } from '../../../core/execution/engine.ts'
+import type { Lease } from '../../../core/engine/engine.ts'
 import { clearTimeout, setTimeout } from '../../../core/time/timers.ts'
 
 /** The node of a statement that may be cancelled. */

@@ -8,7 +8,7 @@
  * Like a plain pool, this one does nothing in the background if it is never used, or if its server never answers.
  */
 import type { Cluster } from '../../../core/cluster/cluster.ts'
-import type { EngineNode } from '../../../core/execution/engine.ts'
+import type { EngineNode } from '../../../core/engine/engine.ts'
 import type { Clock, Timer } from '../../../core/time/clock.ts'
 import { keepAliveFor } from '../../../core/time/keep-alive.ts'
 import type { Scope } from '../../../modes/scope.ts'

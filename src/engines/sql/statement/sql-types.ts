@@ -1,5 +1,5 @@
 /** The types in which SQL engines differ. The classes of this folder take them as one parameter. */
-import type { EngineNode, Lease, NodeSpec } from '../../../core/execution/engine.ts'
+import type { EngineNode, Lease, NodeSpec } from '../../../core/engine/engine.ts'
 import type { SqlClassified } from './classified.ts'
 
 export interface SqlTypes {

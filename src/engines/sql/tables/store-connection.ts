@@ -1,6 +1,6 @@
 /** Finds the connection for a statement on Tidemark's own tables, such as those of a token store. */
 
-import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../../core/engine/engine.ts'
 import { NoPrimaryError } from '../../../core/execution/errors.ts'
 import type { NodeLease } from '../../../core/execution/execution-context.ts'
 import type { Executor } from '../../../database/executor.ts'

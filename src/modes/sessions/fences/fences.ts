@@ -3,11 +3,11 @@
  * primary has.
  */
 
+import type { EngineNode, Lease } from '../../../core/engine/engine.ts'
+import { positionOfWriter } from '../../../core/engine/position-of-writer.ts'
 import { publish } from '../../../core/events/events.ts'
-import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
 import { LostWriteError, type LostWrites, NotArrivedError } from '../../../core/execution/errors.ts'
 import type { ExecutionContext } from '../../../core/execution/execution-context.ts'
-import { positionOfWriter } from '../../../core/execution/position-of-writer.ts'
 import type { PrimaryAccess } from '../../../core/execution/primary-access.ts'
 import type { Position } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'

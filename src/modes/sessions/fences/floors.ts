@@ -10,7 +10,7 @@ import type { ScopeId } from '../../../core/position/scope-id.ts'
 import { splitTimeline } from '../../../core/position/timeline.ts'
 import { type Fence, NO_FENCE, opens } from '../../../core/routing/fence.ts'
 import { isReadable } from '../../../core/routing/pick-replica.ts'
-import type { CausalHistory } from '../session/causal-history.ts'
+import type { CausalHistory } from '../state/causal-history.ts'
 import { neededBy } from '../token/history.ts'
 import { fenceOf } from './fence-of.ts'
 

@@ -11,6 +11,9 @@ import type { Position } from '../../../core/position/position.ts'
 import { inheritedRedirect, type Redirect } from '../floors/redirect-floor.ts'
 import type { TimedFloor } from '../floors/timed-floor.ts'
 import type { SessionOptions } from '../needs/session-options.ts'
+import { type CausalHistory, SOMEWHERE } from '../state/causal-history.ts'
+import type { SessionNeeds } from '../state/session-needs.ts'
+import type { SharedBySessions } from '../state/shared-by-sessions.ts'
 import type { ConsistencyToken } from '../token/codec.ts'
 import {
   allWrites,
@@ -22,9 +25,6 @@ import {
   withoutPastLateWrites,
 } from '../token/history.ts'
 import { type AcceptedTokens, type AcceptOptions, acceptTokens } from './accept-tokens.ts'
-import { type CausalHistory, SOMEWHERE } from './causal-history.ts'
-import type { SessionNeeds } from './session-needs.ts'
-import type { SharedBySessions } from './shared-by-sessions.ts'
 
 /** How far the clock of the host that reads a token may be ahead, without ending its late writes too early. */
 const CLOCKS_MAY_DIFFER_MS = 5_000

@@ -5,10 +5,10 @@ import type { ReadNeeds } from '../../../core/seam/read-needs.ts'
 import { ConfigurationError } from '../../../core/support/errors.ts'
 import { checkOptions } from '../../../core/support/options.ts'
 import { ObjectFloor } from '../floors/object-floor.ts'
+import type { CausalHistory } from '../state/causal-history.ts'
+import type { SharedBySessions } from '../state/shared-by-sessions.ts'
 import { OBJECT_NAME } from '../store/object-name.ts'
 import { keyOfObject } from '../store/shared-writes.ts'
-import type { CausalHistory } from './causal-history.ts'
-import type { SharedBySessions } from './shared-by-sessions.ts'
 
 interface Reader {
   readonly guarantee: Guarantee

@@ -6,11 +6,11 @@ import type { Position } from '../../../core/position/position.ts'
 import type { Ladder } from '../../../core/routing/ladder.ts'
 import type { WritePolicy } from '../../../core/seam/write-policy.ts'
 import type { SessionOptions } from '../needs/session-options.ts'
+import type { Freshness } from '../state/freshness.ts'
+import type { LastWrite } from '../state/last-write.ts'
+import type { UserId } from '../state/user-id.ts'
 import type { ConsistencyToken } from '../token/codec.ts'
 import type { History } from '../token/history.ts'
-import type { Freshness } from './freshness.ts'
-import type { LastWrite } from './last-write.ts'
-import type { UserId } from './user-id.ts'
 
 /**
  * Tracks what one user has written and read, and therefore which writes that user's next read must see. Each engine's

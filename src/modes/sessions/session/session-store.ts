@@ -8,10 +8,10 @@
 
 import { MAX_OFFSET, Position } from '../../../core/position/position.ts'
 import type { ScopeId } from '../../../core/position/scope-id.ts'
+import type { CausalHistory } from '../state/causal-history.ts'
+import type { SessionNeeds } from '../state/session-needs.ts'
 import { NO_ANSWER, type StoredPositions } from '../store/stored-positions.ts'
 import { allWrites, EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../token/history.ts'
-import type { CausalHistory } from './causal-history.ts'
-import type { SessionNeeds } from './session-needs.ts'
 import { storeMerged } from './store-merged.ts'
 
 /** The part of a session that is used here. */

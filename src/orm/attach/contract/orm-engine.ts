@@ -1,6 +1,6 @@
 /** The contract between the adapters, which know an ORM, and `postgres.ts` and `mysql.ts`, which know a driver. */
 
-import type { EngineNode, Lease } from '../../../core/execution/engine.ts'
+import type { EngineNode, Lease } from '../../../core/engine/engine.ts'
 import type { Destination, SqlNodeSpec } from '../../../engines/sql/config/node-specs.ts'
 import type { SqlDatabase } from '../../../engines/sql/database.ts'
 import type { DatabaseTypes } from '../../../engines/sql/dialect.ts'

@@ -1,4 +1,4 @@
-import type { Lease } from '../../../core/execution/engine.ts'
+import type { Lease } from '../../../core/engine/engine.ts'
 import { systemClock } from '../../../core/time/clock.ts'
 import { settleWithin } from '../../../core/time/settle-within.ts'
 import type { AttachedNode } from '../contract/orm-engine.ts'

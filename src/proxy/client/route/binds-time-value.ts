@@ -1,6 +1,6 @@
 /** Finds a parameter such as `'now'`, with which a read uses the clock although its text does not show that. */
 import { isTimeValue } from '../../../engines/postgres/statement/text/dependencies.ts'
-import type { WireStep } from '../../backend/step.ts'
+import type { WireStep } from '../../backend/wire/step.ts'
 import { FRONT, ProtocolError, readBindValues } from '../../wire/index.ts'
 
 /** Enough for the longest of these words, and some spaces before it. */

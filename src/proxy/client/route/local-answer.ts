@@ -1,5 +1,5 @@
 /** Answers a statement in the server's place. */
-import type { WireStep } from '../../backend/step.ts'
+import type { WireStep } from '../../backend/wire/step.ts'
 import { COLUMNS, REASONS, TOKEN, TOTALS, tokensIn } from '../../sql/own-settings.ts'
 import type { Shape } from '../../sql/shape.ts'
 import * as wire from '../../wire/index.ts'

@@ -1,7 +1,7 @@
 /** Decides whether a replica may run a request. Whatever is not understood runs on the primary. */
 import { PRIMARY_REASONS, type PrimaryReason } from '../../../core/events/primary-reason.ts'
 import type { Classified } from '../../../engines/postgres/statement/classified.ts'
-import type { WireStep } from '../../backend/step.ts'
+import type { WireStep } from '../../backend/wire/step.ts'
 import type { Shape } from '../../sql/shape.ts'
 import { FRONT } from '../../wire/index.ts'
 import type { Client } from '../state/client.ts'

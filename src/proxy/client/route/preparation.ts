@@ -1,5 +1,5 @@
 /** Finds the steps of a request that only prepare, describe or close statements, and says who may answer them. */
-import { WireStep } from '../../backend/step.ts'
+import { WireStep } from '../../backend/wire/step.ts'
 import { FRONT, STATUS, SYNC } from '../../wire/index.ts'
 import type { Client } from '../state/client.ts'
 import type { Request } from '../state/request-reader.ts'

@@ -17,8 +17,8 @@
 
 import type { Node } from '../../../core/node/node.ts'
 import { CHECK_WAIT_MS } from '../../../engines/postgres/statement/catalog-classifier.ts'
-import type { ServerConnection } from '../../backend/server-connection.ts'
-import { WireStep } from '../../backend/step.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
+import { WireStep } from '../../backend/wire/step.ts'
 import { COMMIT_WAIT } from '../../sql/own-settings.ts'
 import type { Shape } from '../../sql/shape.ts'
 import * as wire from '../../wire/index.ts'

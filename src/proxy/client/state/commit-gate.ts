@@ -6,7 +6,7 @@
  * outside a transaction block is held, and so is the end of the block. Inside the block nothing is, since it has locks.
  * A notification tells of another client's commit.
  */
-import type { WireStep } from '../../backend/step.ts'
+import type { WireStep } from '../../backend/wire/step.ts'
 import { BACK, HEADER_BYTES, STATUS } from '../../wire/index.ts'
 
 export class CommitGate {

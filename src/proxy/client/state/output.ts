@@ -1,6 +1,6 @@
 /** The way to one client. While the client does not read, its servers are not read either. */
 import type { Socket } from 'node:net'
-import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
 import { MessageTooLongError, type Refusal } from '../../wire/index.ts'
 
 /** How long a client may take to read its last bytes. */

@@ -7,8 +7,8 @@
  * It is closed before a request that lists prepared statements (`prepared-statements.ts`).
  */
 import { randomBytes } from 'node:crypto'
-import type { ServerConnection } from '../../backend/server-connection.ts'
-import { WireStep } from '../../backend/step.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
+import { WireStep } from '../../backend/wire/step.ts'
 import { UNKNOWN } from '../../sql/shape.ts'
 import * as wire from '../../wire/index.ts'
 

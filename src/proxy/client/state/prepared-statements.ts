@@ -12,8 +12,8 @@
  * statement in SQL. A read that a driver prepares, runs and closes before then never reaches the primary.
  */
 
-import type { ServerConnection } from '../../backend/server-connection.ts'
-import { type Prepared, WireStep } from '../../backend/step.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
+import { type Prepared, WireStep } from '../../backend/wire/step.ts'
 import { UNKNOWN } from '../../sql/shape.ts'
 import * as wire from '../../wire/index.ts'
 import { FRONT, STATUS } from '../../wire/index.ts'

@@ -1,5 +1,5 @@
 /** Keeps a replica's session at the values of the primary's session, for every setting that a read can depend on. */
-import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
 import { Refusal } from '../../wire/index.ts'
 import { assignments, queryDefaults, queryValues, type Settings } from './settings.ts'
 

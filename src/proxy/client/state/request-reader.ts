@@ -1,5 +1,5 @@
 /** Cuts what a client sends into requests. A request runs on one server. */
-import { WireStep } from '../../backend/step.ts'
+import { WireStep } from '../../backend/wire/step.ts'
 import { type OwnSettings, textInPlaceOf } from '../../sql/own-settings.ts'
 import { type Shape, shapeOf } from '../../sql/shape.ts'
 import * as wire from '../../wire/index.ts'

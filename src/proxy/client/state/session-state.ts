@@ -17,7 +17,7 @@ import type { SettingChange } from '../../../engines/postgres/statement/index.ts
 import { onlyReads, touchesNoData } from '../../../engines/sql/statement/data-access.ts'
 import type { DatabaseCatalog } from '../../backend/catalogs.ts'
 import type { Context } from '../../backend/context.ts'
-import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
 import { COMMIT_WAIT, declaration, GUARANTEE } from '../../sql/own-settings.ts'
 import type { Shape } from '../../sql/shape.ts'
 import { Refusal, STATUS } from '../../wire/index.ts'

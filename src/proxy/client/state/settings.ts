@@ -5,7 +5,7 @@
  * roles and reloads need no rule. Values travel as hex, which means the same under every encoding and every setting.
  */
 import { type SearchPath, searchPath } from '../../../engines/postgres/statement/index.ts'
-import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
 
 /** By names in lower case. `null`: the session has no such setting. */
 export type Values = ReadonlyMap<string, string | null>

@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto'
 import { Session } from '../../../modes/sessions/session/session.ts'
 import type { History } from '../../../modes/sessions/token/history.ts'
 import type { Context } from '../../backend/context.ts'
-import type { ServerConnection } from '../../backend/server-connection.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
 import { TOKEN } from '../../sql/own-settings.ts'
 import * as wire from '../../wire/index.ts'
 

@@ -17,8 +17,8 @@
  */
 
 import { Bookmark } from '../../../modes/bookmarks/bookmark.ts'
-import type { ServerConnection } from '../../backend/server-connection.ts'
-import { WireStep } from '../../backend/step.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
+import { WireStep } from '../../backend/wire/step.ts'
 import * as wire from '../../wire/index.ts'
 import { FRONT, HEADER_BYTES, STATUS } from '../../wire/index.ts'
 import type { Request } from './request-reader.ts'

@@ -1,5 +1,5 @@
 /** Runs one step under other settings, also inside the client's transaction, and without a round trip. */
-import { WireStep } from '../../backend/step.ts'
+import { WireStep } from '../../backend/wire/step.ts'
 import * as wire from '../../wire/index.ts'
 
 /** Of the statement, its portal, and the local setting that keeps the client's values. So the client's unnamed ones stay. */

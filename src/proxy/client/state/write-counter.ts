@@ -1,7 +1,7 @@
 /** Counts one client's writes for the metrics. A transaction is one write, however many statements it has. */
 import type { Context } from '../../backend/context.ts'
-import type { ServerConnection } from '../../backend/server-connection.ts'
-import type { WireStep } from '../../backend/step.ts'
+import type { ServerConnection } from '../../backend/wire/server-connection.ts'
+import type { WireStep } from '../../backend/wire/step.ts'
 import { BACK, HEADER_BYTES, STATUS } from '../../wire/index.ts'
 
 const ROLLBACK = 'ROLLBACK'

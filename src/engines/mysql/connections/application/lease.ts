@@ -1,7 +1,7 @@
 /** A lease: the use of one checked connection until it is given back. */
 
 import type { Connection, ResultSetHeader } from 'mysql2'
-import type { Lease as EngineLease } from '../../../../core/execution/engine.ts'
+import type { Lease as EngineLease } from '../../../../core/engine/engine.ts'
 import type { Position } from '../../../../core/position/position.ts'
 import { breaksConnection, isInterrupted, isReadOnlyServer, isServerError } from '../../driver/driver-errors.ts'
 import { answerTo, type QueryOutcome, type Request } from '../../driver/request.ts'

@@ -1,6 +1,6 @@
 /** A lease: the use of one checked connection until it is given back. */
 
-import type { Lease as EngineLease } from '../../../../core/execution/engine.ts'
+import type { Lease as EngineLease } from '../../../../core/engine/engine.ts'
 import type { Role } from '../../../../core/position/timeline.ts'
 import { type Connection, setPipelined } from '../../driver/driver.ts'
 import type { InternalQueries } from '../../server/internal-queries.ts'

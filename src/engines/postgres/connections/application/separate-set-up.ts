@@ -11,7 +11,7 @@
  * **In session mode** the hooks could run as usual. That verdict is no proof, so the read pool relies on it only if its hooks
  * create temporary objects, which the rollback would remove.
  *
- * **A pool that may write** also sends statements that cannot share a transaction with settings (`send/outside-transaction.ts`).
+ * **A pool that may write** also sends statements that cannot share a transaction with settings (`send/pooler/outside-transaction.ts`).
  * So it gets as few as possible: none in session mode, and none for what an ORM sets on every connection.
  */
 import type pg from 'pg'

@@ -14,7 +14,7 @@
  * - A write is credited to the server that answers behind its COMMIT.
  *
  * The full internal query takes long. So each session notes the answer in a setting of its own, and later ones only
- * read that note (`internal-queries.ts`). A known primary is asked even less (`send/short-answer.ts`).
+ * read that note (`internal-queries.ts`). A known primary is asked even less (`send/pooler/short-answer.ts`).
  *
  * A pooler in front of several servers needs `balanced: true`, like any load balancer.
  *

@@ -5,8 +5,8 @@
  * **The order is that of two queries.** The statement takes its snapshot first. The function's argument depends on the position query's
  * row, so the log is read after both. If no transaction has ended, the argument is NULL, and the function does not run.
  */
-import type { LatestAnswer } from '../../../../core/execution/engine.ts'
-import type { ExpectedPart } from '../../../../core/execution/log-part.ts'
+import type { LatestAnswer } from '../../../../core/engine/engine.ts'
+import type { ExpectedPart } from '../../../../core/engine/log-part.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
 import { isQueryable } from '../../driver/driver.ts'
 import { breaksConnection } from '../../driver/driver-errors.ts'

@@ -4,7 +4,7 @@
  * A standby's own snapshot does not list its running transactions. So the query takes each transaction that had not ended in the
  * primary's snapshot, and looks up whether it has committed here. None at or above the standby's `xmax` has. This needs no privileges.
  */
-import type { LatestAnswer, ShownCommits } from '../../../../core/execution/engine.ts'
+import type { LatestAnswer, ShownCommits } from '../../../../core/engine/engine.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
 import { observationOf, type PositionRow } from '../../server/position-query.ts'
 import type { OwnLease } from '../application/lease.ts'

@@ -17,8 +17,8 @@
  * **An ACCESS EXCLUSIVE lock counts as a change of its table,** and the end of its transaction as a commit, even after a rollback. A replica
  * holds or awaits that lock until it has applied this end, so a read would wait there for as long as the replica lags.
  */
-import type { LatestAnswer, LogAnswer, LogRequest } from '../../../../core/execution/engine.ts'
-import { type LogRecord, LogUnavailable } from '../../../../core/execution/log-part.ts'
+import type { LatestAnswer, LogAnswer, LogRequest } from '../../../../core/engine/engine.ts'
+import { type LogRecord, LogUnavailable } from '../../../../core/engine/log-part.ts'
 import type { Observation } from '../../../../core/position/timeline.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
 import { CHANGES, linesOf, MAY_READ_LOG } from '../../server/grants/table-log-grants.ts'

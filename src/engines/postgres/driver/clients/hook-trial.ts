@@ -7,8 +7,9 @@
  * A hook may ignore an error, which must not abort the transaction. So each text is followed by a savepoint and a rollback to it.
  * After an error the server refuses that savepoint, and the rollback returns to the one before.
  */
+
+import { isParserLoaded, tokens } from '../../statement/parser/parser.ts'
 import { analyse } from '../../statement/text/analyse.ts'
-import { isParserLoaded, tokens } from '../../statement/text/parser.ts'
 import { type Connection, sendAndWait } from '../driver.ts'
 
 /** Finds too much, such as a qualified table, which is harmless: the server has no setting of that name. */

@@ -2,7 +2,7 @@
  * Tells which tables a file belongs to. The log names only files, and a read names tables.
  *
  * A change of a file counts for the table's whole family: all relations that inheritance or partitioning connects with
- * it. Relations of one name count as one, whatever their schema, as in `statement/catalog/table-scopes.ts`. So whichever member
+ * it. Relations of one name count as one, whatever their schema, as in `statement/verdict/table-scopes.ts`. So whichever member
  * stands for the family in a read's scopes, a change of any member is found under it.
  *
  * A change of a catalog counts for all tables, unless it cannot alter a result. That holds for statistics and for `pg_index`. It also

@@ -8,8 +8,9 @@
  * So Tidemark looks for certain words in the source, and in the code of every object that the source names, and so on.
  * A name stands for all objects that have it. A word that is found by accident only sends a read to the primary.
  */
+
+import { tokens } from '../parser/parser.ts'
 import { STATEFUL } from '../text/builtins.ts'
-import { tokens } from '../text/parser.ts'
 import { ANY_USE } from '../text/session-use.ts'
 import type { CatalogRow } from './catalog-query.ts'
 import { EVERY, NameList } from './name-list.ts'

@@ -4,8 +4,8 @@ import { ALLOWED, REFUSED } from '../../../../../proof/fuzz/sql/corpus.ts'
 import { catalogFor, readCatalog } from '../../../../../proof/fuzz/sql/read-catalog.ts'
 import { SCHEMA } from '../../../../../proof/fuzz/sql/schema.ts'
 import { type Cluster, startCluster } from '../../../../testing/index.ts'
+import { loadParser } from '../parser/parser.ts'
 import { StatementCache } from '../statement-cache.ts'
-import { loadParser } from '../text/parser.ts'
 import { buildCatalog, type Catalog } from './catalog.ts'
 
 // Compares the classifier with a real standby. Every text allowed here runs there. Every text refused here has a

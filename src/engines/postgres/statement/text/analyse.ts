@@ -1,17 +1,17 @@
 /** Analyses an SQL text without asking a server: is it a read or a write, and which tables and functions does it name? */
 import { joinModes, suitsStandby, type TransactionModes } from '../../../sql/statement/transaction-modes.ts'
+import { type Fields, parse } from '../parser/parser.ts'
+import { constant, isFields, list, nodeOf } from '../parser/tree.ts'
 import { constantSettings } from './constant-settings.ts'
 import { hintOf } from './hint.ts'
 import { isLagCheck } from './lag-check.ts'
 import { NameCollector } from './names.ts'
 import { needsWritableServer } from './needs-writable-server.ts'
 import { CURSOR_WITH_HOLD, onlyLeavesState } from './only-state.ts'
-import { type Fields, parse } from './parser.ts'
 import { ANY_USE, joined, LEAVES_ANYTHING, NO_USE } from './session-use.ts'
 import type { Statement } from './statement.ts'
 import { isTemporaryDdl } from './temporary-ddl.ts'
 import { dataAccessOf, onlySetsLocally } from './text-settings.ts'
-import { constant, isFields, list, nodeOf } from './tree.ts'
 
 /** One statement of a text that may hold several. */
 interface Part {

@@ -1,6 +1,6 @@
 /** Finds the names and values in a text that does nothing but make constant settings for its session. */
-import type { Fields } from './parser.ts'
-import { builtInName, constant, isFields, list, nodeOf, text } from './tree.ts'
+import type { Fields } from '../parser/parser.ts'
+import { builtInName, constant, isFields, list, nodeOf, text } from '../parser/tree.ts'
 
 /** A string, or the number of the parameter that holds it: 1 for `$1`. */
 export type Operand = string | number

@@ -1,6 +1,6 @@
 /**
  * The one list of what PostgreSQL's built-in names depend on, besides replicated rows. A statement's text and a function's
- * source both consult it, and `catalog/reached-use.ts` passes the result on through views, functions and policies.
+ * source both consult it, and `verdict/reached-use.ts` passes the result on through views, functions and policies.
  */
 import { APPROXIMATE, STATEFUL, words } from './builtins.ts'
 import {

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { beforeAll, expect, test } from 'vitest'
+import { loadParser } from '../parser/parser.ts'
 import { analyse } from './analyse.ts'
-import { loadParser } from './parser.ts'
 
 beforeAll(loadParser)
 

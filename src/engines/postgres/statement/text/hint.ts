@@ -1,6 +1,6 @@
 /** Finds the hints `tidemark: primary` and `tidemark: replica` in SQL comments. They say where a statement runs. */
 import { hintIn } from '../../../sql/statement/hint.ts'
-import { comments } from './parser.ts'
+import { comments } from '../parser/parser.ts'
 
 const MENTION = /tidemark/i
 

@@ -1,4 +1,4 @@
-/** Recognizes a read that asks a standby about its own replication. `sql/send/replica-pool.ts` routes it. */
+/** Recognizes a read that asks a standby about its own replication. `sql/send/read-pool/replica-pool.ts` routes it. */
 import { OF_LAG_CHECKS, OF_RECOVERY } from './builtins.ts'
 import type { Name, Statement } from './statement.ts'
 

@@ -1,11 +1,12 @@
 /** Finds the functions, operators, relations and types that a parsed SQL statement names. */
+
+import type { Fields } from '../parser/parser.ts'
+import { argumentsOf, constant, isFields, list, strings, text } from '../parser/tree.ts'
 import { STATEFUL } from './builtins.ts'
 import { isComparedSetting } from './compared-settings.ts'
-import type { Fields } from './parser.ts'
 import { READING_SETTINGS } from './search-path.ts'
 import type { Name, Target } from './statement.ts'
 import { TextSettings } from './text-settings.ts'
-import { argumentsOf, constant, isFields, list, strings, text } from './tree.ts'
 
 /** Names without repetition, in no particular order. */
 class NameSet {

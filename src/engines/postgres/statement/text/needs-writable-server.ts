@@ -1,6 +1,6 @@
 /** Recognizes statements that a standby refuses as writes, whatever their names mean. */
-import type { Fields } from './parser.ts'
-import { isFields, list, nodeOf } from './tree.ts'
+import type { Fields } from '../parser/parser.ts'
+import { isFields, list, nodeOf } from '../parser/tree.ts'
 
 /** These count as writes only because they run code that the text does not show. */
 const RUNS_CODE: ReadonlySet<string> = new Set(['CallStmt', 'DoStmt', 'ExecuteStmt'])

@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from 'vitest'
+import { loadParser } from '../parser/parser.ts'
 import { analyse } from './analyse.ts'
 import { stateWithoutParser } from './only-state.ts'
-import { loadParser } from './parser.ts'
 
 beforeAll(loadParser)
 

@@ -1,10 +1,11 @@
 /** Recognizes texts whose only purpose is state for later statements: see `SqlStatement.onlyLeavesState`. */
+
+import type { Fields } from '../parser/parser.ts'
+import { builtInName, list, nodeOf } from '../parser/tree.ts'
 import { NameCollector } from './names.ts'
-import type { Fields } from './parser.ts'
 import type { Statement } from './statement.ts'
 import { isTemporaryDdl } from './temporary-ddl.ts'
 import { onlyChangesSession } from './text-settings.ts'
-import { builtInName, list, nodeOf } from './tree.ts'
 
 export const CURSOR_WITH_HOLD = 0x20
 

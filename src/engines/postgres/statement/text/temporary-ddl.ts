@@ -1,7 +1,8 @@
 /** Recognizes DDL for temporary objects, which no other connection sees. Sequelize's `findOrCreate` sends it for each new row. */
+
+import type { Fields } from '../parser/parser.ts'
+import { isFields, list, nodeOf, strings, text } from '../parser/tree.ts'
 import { isTemporarySchema } from './names.ts'
-import type { Fields } from './parser.ts'
-import { isFields, list, nodeOf, strings, text } from './tree.ts'
 
 /** Whether the text alone shows that a statement changes only temporary objects. A plain `DROP TABLE name` does not. */
 export function isTemporaryDdl(statement: Fields): boolean {

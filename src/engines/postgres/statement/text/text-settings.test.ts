@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
+import { loadParser } from '../parser/parser.ts'
 import { analyse } from './analyse.ts'
-import { loadParser } from './parser.ts'
 
 beforeAll(loadParser)
 

@@ -1,8 +1,9 @@
 /** Finds what a parsed SQL text depends on and which settings it changes by itself, without the code that it reaches. */
 import type { DataAccess } from '../../../sql/statement/classified.ts'
+import type { Fields } from '../parser/parser.ts'
+import { argumentsOf, builtInName, constant, isFields, list, nodeOf, strings, text } from '../parser/tree.ts'
 import { STATEFUL } from './builtins.ts'
 import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from './dependencies.ts'
-import type { Fields } from './parser.ts'
 import {
   changing,
   joined,
@@ -15,7 +16,6 @@ import {
   USES_START_TIME,
 } from './session-use.ts'
 import type { SettingChange } from './statement.ts'
-import { argumentsOf, builtInName, constant, isFields, list, nodeOf, strings, text } from './tree.ts'
 
 export class TextSettings {
   readonly #sets: { readonly change: SettingChange; readonly at: number }[] = []

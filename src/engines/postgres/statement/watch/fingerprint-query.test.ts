@@ -3,9 +3,9 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { catalogFor } from '../../../../../proof/fuzz/sql/read-catalog.ts'
 import { type Cluster, startCluster } from '../../../../testing/index.ts'
 import { NameList } from '../catalog/name-list.ts'
-import { tableScopes } from '../catalog/table-scopes.ts'
+import { loadParser } from '../parser/parser.ts'
 import { analyse } from '../text/analyse.ts'
-import { loadParser } from '../text/parser.ts'
+import { tableScopes } from '../verdict/table-scopes.ts'
 import { fingerprintQuery } from './fingerprint-query.ts'
 
 // What the fingerprint notices, and calls that no text shows, on a real catalog.

@@ -10,8 +10,8 @@ import type { Input, SqlTypes, Values } from '../../statement/sql-types.ts'
 import type { TransactionModes } from '../../statement/transaction-modes.ts'
 import type { SqlCheckoutOptions } from '../checkout-options.ts'
 import type { ClientStatement, SqlHeldConnection, StatementResult } from '../held-connection.ts'
-import type { PlainTransaction } from '../plain-transaction.ts'
-import type { StatementQueue } from '../statement-queue.ts'
+import type { StatementQueue } from '../queue/statement-queue.ts'
+import type { PlainTransaction } from '../transactions/plain-transaction.ts'
 
 export type Running<T extends SqlTypes> = Promise<StatementResult<T['result']>>
 

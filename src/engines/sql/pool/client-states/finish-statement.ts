@@ -2,7 +2,7 @@
 
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import type { ClientStatement } from '../held-connection.ts'
-import type { PlainTransaction } from '../plain-transaction.ts'
+import type { PlainTransaction } from '../transactions/plain-transaction.ts'
 import type { Client, Running } from './client-state.ts'
 
 /** Waits for a statement that has been sent, and then releases the connection if the client does not need it any more. */

@@ -11,9 +11,9 @@ import { runsAnywhere } from '../../statement/classified.ts'
 import { NeedsPrimaryError } from '../../statement/needs-primary-error.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import { type ClientStatement, type Effect, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
-import { MovableTransaction, type Move } from '../movable-transaction.ts'
-import type { PlainTransaction } from '../plain-transaction.ts'
-import { onlyAsksTime } from '../start-time.ts'
+import { MovableTransaction, type Move } from '../transactions/movable-transaction.ts'
+import type { PlainTransaction } from '../transactions/plain-transaction.ts'
+import { onlyAsksTime } from '../transactions/start-time.ts'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
 import { finishStatement, notePlainStatement } from './finish-statement.ts'
 import { logRetry, publishReroute, rerouteFor } from './retry-on-primary.ts'
@@ -27,7 +27,7 @@ interface Moved<T extends SqlTypes> {
 
 /**
  * The client runs a read-only transaction, a cursor or a stream on a replica. When the replica cannot go on, the transaction
- * moves to the primary: see `../movable-transaction.ts`.
+ * moves to the primary: see `../transactions/movable-transaction.ts`.
  */
 export class OnReplica<T extends SqlTypes> implements ClientState<T> {
   readonly #client: Client<T>

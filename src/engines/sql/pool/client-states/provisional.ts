@@ -1,6 +1,6 @@
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import { type ClientStatement, type SqlHeldConnection, sessionOf } from '../held-connection.ts'
-import type { LeadingStatements, PlainTransaction } from '../plain-transaction.ts'
+import type { LeadingStatements, PlainTransaction } from '../transactions/plain-transaction.ts'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
 import { finishStatement, notePlainStatement } from './finish-statement.ts'
 import { Pinned, sendOnPrimary, waitForOtherRegions } from './pinned.ts'

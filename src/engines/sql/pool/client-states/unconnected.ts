@@ -3,7 +3,7 @@ import { NotReadyError } from '../../../../modes/strategies/degrade.ts'
 import { runsAnywhere } from '../../statement/classified.ts'
 import type { SqlTypes } from '../../statement/sql-types.ts'
 import type { ClientStatement } from '../held-connection.ts'
-import { PlainTransaction, requestsPrimary } from '../plain-transaction.ts'
+import { PlainTransaction, requestsPrimary } from '../transactions/plain-transaction.ts'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.ts'
 
 /** The client holds no connection. A read that runs anywhere is routed like `pool.query`, and any other statement connects. */
