@@ -284,6 +284,16 @@ describe('what is not understood counts as a change of everything', () => {
     expect(await read('spread')).toBe('primary')
   })
 
+  test('a new kind of storage for tables, which one line reports', async () => {
+    const { db, warnings } = await open()
+    await pauseWithMarks(db, 'quiet')
+    await outsider.query('CREATE ACCESS METHOD other TYPE TABLE HANDLER heap_tableam_handler')
+    onTestFinished(async () => void (await outsider.query('DROP ACCESS METHOD other')))
+
+    await partsOf(db).core.executor.positions.latest()
+    expect(warnings).toEqual([expect.stringContaining('a table access method other than heap')])
+  })
+
   test('an import beyond the budget, which one line reports', async () => {
     const { db, warnings } = await open()
     await pauseWithMarks(db, 'quiet')

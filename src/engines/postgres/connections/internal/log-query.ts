@@ -19,14 +19,8 @@ import { formatLsn } from '../../server/wal/lsn.ts'
 import type { OwnLease } from '../application/lease.ts'
 import { type LatestRow, queryLatest } from './latest-query.ts'
 
-/** Whether a table may be stored otherwise than as a heap. Its changes need not be in the log in a form that is known here. */
-export const HAS_OTHER_STORAGE = `EXISTS (SELECT FROM pg_catalog.pg_am
-  WHERE amtype OPERATOR(pg_catalog.=) 't' AND amname OPERATOR(pg_catalog.<>) 'heap')`
-/** The server's own clock is used, since a busy event loop would make each call look expensive. */
-const ELAPSED_MS = `pg_catalog.date_part('milliseconds',
-  pg_catalog.timestamptz_mi(pg_catalog.clock_timestamp(), pg_catalog.statement_timestamp()))`
 /** The columns of {@link PartRow}. `c` is the function's result. */
-export const PART = `c.read_to::text, c.decoded, c.records, ${HAS_OTHER_STORAGE} AS has_other_storage, ${ELAPSED_MS} AS elapsed_ms`
+export const PART = 'c.read_to::text, c.decoded, c.records, c.has_other_storage, c.elapsed_ms'
 const PART_COLUMNS = [
   { name: 'read_to' },
   { name: 'decoded' },
@@ -40,7 +34,7 @@ export interface PartRow {
   readonly decoded: number | string
   readonly records: string | null
   readonly has_other_storage: boolean
-  readonly elapsed_ms: number | string
+  readonly elapsed_ms: string
 }
 
 interface AnswerWithLog extends LatestAnswer {

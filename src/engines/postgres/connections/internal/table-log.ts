@@ -21,14 +21,14 @@ import type { LatestAnswer, LogAnswer, LogRequest } from '../../../../core/engin
 import { type LogRecord, LogUnavailable } from '../../../../core/engine/log-part.ts'
 import type { Observation } from '../../../../core/position/timeline.ts'
 import type { Clock } from '../../../../core/time/clock.ts'
-import { CHANGES, linesOf, MAY_READ_LOG } from '../../server/grants/table-log-grants.ts'
+import { CHANGES, HAS_OTHER_STORAGE, linesOf, MAY_READ_LOG } from '../../server/grants/table-log-grants.ts'
 import { observationOf, type PositionRow } from '../../server/position-query.ts'
 import { endOfLastRecord, formatLsn, parseLsn } from '../../server/wal/lsn.ts'
 import { FILES_QUERY, type FileRow, isNameless, TableFiles } from '../../server/wal/table-files.ts'
 import { dropEnded, endedBetween, idsFrom, parseSnapshot, type Snapshot } from '../../server/wal/transaction-snapshot.ts'
 import type { OwnLease } from '../application/lease.ts'
 import { runInternalQuery } from './latest-query.ts'
-import { HAS_OTHER_STORAGE, PART, type PartRow, partIn } from './log-query.ts'
+import { PART, type PartRow, partIn } from './log-query.ts'
 
 /** `age` counts from the next transaction id, and uses none up. */
 const BEGINNING = `${MAY_READ_LOG} AS may_read, ${HAS_OTHER_STORAGE} AS has_other_storage, pg_catalog.age('3'::pg_catalog.xid) AS age`
@@ -106,7 +106,7 @@ export class TableLog {
   /** Changes nothing until its last query has answered, since a failed call may be repeated on another connection. */
   async #goOn(lease: OwnLease, from: bigint, answer: LatestAnswer, before: Snapshot, snapshot: Snapshot): Promise<LogAnswer> {
     const brought = partIn(answer, from)
-    let part = brought === undefined ? await this.#lines(lease, from) : linesIn(brought, answer.seen)
+    let part = brought === undefined ? await this.#lines(lease, from) : linesIn(brought, answer.seen, 0)
     const files = part.lines.flatMap(([kind, , file = '?']) =>
       (kind === 'change' || kind === 'lock') && file !== '?' ? [file] : [],
     )
@@ -163,7 +163,7 @@ export class TableLog {
     const { row, seen } = await this.#query<PositionRow & PartRow>(lease, 'tidemark_log', PART, `, ${CHANGES}($1) c`, [
       formatLsn(from),
     ])
-    return linesIn(row, seen)
+    return linesIn(row, seen, STATEMENT_MS)
   }
 
   /** Asks for `columns`, and in the same statement which server answers: through a pooler it may be another one by now. */
@@ -179,11 +179,12 @@ export class TableLog {
   }
 }
 
-function linesIn(row: PartRow, seen: Observation): Lines {
+/** `statementMs`: what the part has cost besides its `elapsed_ms`. */
+function linesIn(row: PartRow, seen: Observation, statementMs: number): Lines {
   if (row.has_other_storage) throw new Error(OTHER_STORAGE)
 
   const lines = linesOf(row.records)
-  return { seen, to: parseLsn(row.read_to), decoded: Number(row.decoded), busyMs: STATEMENT_MS + Number(row.elapsed_ms), lines }
+  return { seen, to: parseLsn(row.read_to), decoded: Number(row.decoded), busyMs: statementMs + Number(row.elapsed_ms), lines }
 }
 
 /** Throws if two servers have answered, as they can through a pooler. */

@@ -21,6 +21,12 @@ export const MAY_READ_LOG = `EXISTS (SELECT FROM pg_catalog.pg_proc
     AND pg_catalog.oideq(proowner, pg_catalog.to_regrole('${OWNER}'))
     AND pg_catalog.has_schema_privilege(pronamespace, 'USAGE') AND pg_catalog.has_function_privilege(oid, 'EXECUTE'))`
 
+/** Whether a table may be stored otherwise than as a heap. Its changes need not be in the log in a form that is known here. */
+export const HAS_OTHER_STORAGE = `EXISTS (SELECT FROM pg_catalog.pg_am
+    WHERE amtype OPERATOR(pg_catalog.=) 't' AND amname OPERATOR(pg_catalog.<>) 'heap')`
+/** The server's own clock is used, since a busy event loop would make each call look expensive. */
+const ELAPSED_MS = "date_part('epoch', clock_timestamp() - statement_timestamp()) * 1000"
+
 /**
  * The kinds of records that change no row that a query could show. Every kind that is not listed counts as a change.
  * `Generic` is among them, since only indexes use it as long as all tables are heaps (`table-log.ts` checks that).
@@ -35,6 +41,8 @@ const FEW_RECORDS = 32
  *
  * - `read_to`: where the last whole record ends.
  * - `decoded`: how many records there were.
+ * - `has_other_storage`: checked whenever there is a record.
+ * - `elapsed_ms`: the time since the caller's statement began.
  * - `records`: the lines for the records that matter, in the order of the log:
  *   - `change XID TABLESPACE/FILE`, or `change XID ?` if the file is not known. A last word `i`: rows were inserted.
  *   - `lock XID FILE`: an ACCESS EXCLUSIVE lock. The file is as above, and is missing for an index or a relation that no read can see.
@@ -54,6 +62,8 @@ const BODY = `DECLARE
 BEGIN
   read_to := since;
   decoded := 0;
+  elapsed_ms := '0';
+  has_other_storage := false;
   IF flushed <= since THEN RETURN; END IF;
   SELECT coalesce(max(end_lsn), since), count(*), string_agg(CASE
     WHEN resource_manager = 'Transaction' THEN CASE WHEN record_type ^@ 'COMMIT' OR record_type ^@ 'ABORT' THEN concat_ws(' ',
@@ -71,19 +81,21 @@ BEGIN
     WHEN file[2] = here THEN concat('change ', xid, ' ', file[1], '/', file[3],
       CASE WHEN record_type ^@ ANY ('{INSERT,MULTI_INSERT}') THEN ' i' END)
     WHEN file IS NULL OR file[2] = '0' THEN concat_ws(' ', 'change', xid, '?')
-  END, E'\\n')
-  INTO read_to, decoded, records
+  END, E'\\n'), ${HAS_OTHER_STORAGE}
+  INTO read_to, decoded, records, has_other_storage
   FROM %I.pg_get_wal_records_info(since, flushed),
     LATERAL (SELECT string_to_array(nullif(split_part(split_part(block_ref, ' rel ', 2), ' ', 1), ''), '/') AS file) f;
-  IF decoded <= ${FEW_RECORDS} AND records NOT LIKE '%%lock%%' THEN RETURN; END IF;
 
   -- Returns each distinct line once, and replaces the id of a locked relation by its file.
-  SELECT string_agg(CASE WHEN line ^@ 'lock' THEN concat_ws(' ', 'lock', split_part(line, ' ', 2), (
-      SELECT CASE WHEN relkind IN ('r', 'm') THEN reltablespace || '/' || relfilenode ELSE '?' END FROM pg_class
-      WHERE oid = split_part(line, ' ', 3)::oid AND relpersistence = 'p' AND relkind NOT IN ('i', 'I')))
-    ELSE line END, E'\\n' ORDER BY first)
-  INTO records
-  FROM (SELECT line, min(n) AS first FROM string_to_table(records, E'\\n') WITH ORDINALITY lines(line, n) GROUP BY line) distinct_lines;
+  IF decoded > ${FEW_RECORDS} OR records LIKE '%%lock%%' THEN
+    SELECT string_agg(CASE WHEN line ^@ 'lock' THEN concat_ws(' ', 'lock', split_part(line, ' ', 2), (
+        SELECT CASE WHEN relkind IN ('r', 'm') THEN reltablespace || '/' || relfilenode ELSE '?' END FROM pg_class
+        WHERE oid = split_part(line, ' ', 3)::oid AND relpersistence = 'p' AND relkind NOT IN ('i', 'I')))
+      ELSE line END, E'\\n' ORDER BY first)
+    INTO records
+    FROM (SELECT line, min(n) AS first FROM string_to_table(records, E'\\n') WITH ORDINALITY lines(line, n) GROUP BY line) distinct_lines;
+  END IF;
+  elapsed_ms := ${ELAPSED_MS};
 EXCEPTION WHEN OTHERS THEN
   -- Only a part of the next record is on disk.
   IF SQLERRM NOT LIKE 'could not find a valid record%%' THEN RAISE; END IF;
@@ -132,7 +144,8 @@ BEGIN
   END IF;
 
   EXECUTE format($create$
-CREATE OR REPLACE FUNCTION ${CHANGES}(since pg_lsn, OUT read_to pg_lsn, OUT decoded integer, OUT records text)
+CREATE OR REPLACE FUNCTION ${CHANGES}(since pg_lsn, OUT read_to pg_lsn, OUT decoded integer, OUT records text,
+  OUT has_other_storage boolean, OUT elapsed_ms text)
 LANGUAGE plpgsql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET jit = off SET plan_cache_mode = force_generic_plan AS $body$
 ${BODY} $body$ $create$, home);
