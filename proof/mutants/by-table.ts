@@ -24,7 +24,7 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
       'steep-loss-lasts-a-window',
       ' && !isSteepLoss',
       '',
-      ['src/core/latest/log-budget.test.ts', 'a steep loss begins the rest early, unless the window before has gained as much'],
+      ['src/core/latest/log-budget.test.ts', 'a steep loss begins the rest early'],
     ],
     [
       'spike-ends-a-rest',

@@ -39,17 +39,11 @@ test('after a window with a gain, the next rest is short again', () => {
   expect(restsOf(new LogBudget(() => 10), savedMs, 75_000)).toEqual([10_000, 20_000, 10_000])
 })
 
-test('a steep loss begins the rest early, unless the window before has gained as much', () => {
-  const looksUntilRest = (gainedMs: number) => {
-    const budget = new LogBudget(() => 10)
-    budget.saved(gainedMs)
-    for (let now = 0; now <= 9_000; now += 1_000) budget.spent(0, now)
-
-    let looks = 0
-    while (!budget.isResting(9_000 + looks)) budget.spent(1, 9_000 + ++looks)
-    return looks
-  }
-  expect([0, 500].map(looksUntilRest)).toEqual([100, 600])
+test('a steep loss begins the rest early', () => {
+  const budget = new LogBudget(() => 10)
+  let looks = 0
+  while (!budget.isResting(looks)) budget.spent(0.5, ++looks)
+  expect(looks).toBe(200)
 })
 
 test('a few slow looks begin no rest before the end of their window', () => {

@@ -13,7 +13,7 @@ const RECORDS_PER_SECOND = 2_500
 const BURST_RECORDS = 25_000
 /** The cost and the savings are compared after the log has been followed for this long. Milliseconds. */
 const WINDOW_MS = 10_000
-/** A window ends at once when its loss exceeds the gain of the window before by this much. Milliseconds. */
+/** A window ends at once when it has lost this much. Milliseconds. */
 const MAX_LOSS_MS = 100
 /** Fewer looks prove no such loss: the first one on a connection is slow, and so is any on a busy server. */
 const MIN_LOOKS = 100
@@ -41,7 +41,6 @@ export class LogBudget {
   #paidAt = Number.NEGATIVE_INFINITY
   #spentAt = Number.NEGATIVE_INFINITY
   #window = { looks: 0, followedMs: 0, gainMs: 0, sumOfLags: 0 }
-  #lastGainMs = 0
   #losses = 0
 
   /** `lagMs` returns the present replication lag. */
@@ -80,11 +79,10 @@ export class LogBudget {
     window.sumOfLags += passedMs * this.#lagMs()
     this.#spentAt = now
 
-    const isSteepLoss = window.looks >= MIN_LOOKS && window.gainMs + this.#lastGainMs <= -MAX_LOSS_MS
+    const isSteepLoss = window.looks >= MIN_LOOKS && window.gainMs <= -MAX_LOSS_MS
     if (window.followedMs < WINDOW_MS && !isSteepLoss) return
 
     this.#window = { looks: 0, followedMs: 0, gainMs: 0, sumOfLags: 0 }
-    this.#lastGainMs = Math.max(0, window.gainMs)
     if (window.gainMs < 0) {
       this.#pausedUntil = now + this.#nextRestMs()
       this.#recentLag = { ms: window.sumOfLags / window.followedMs, at: now }
