@@ -46,6 +46,15 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/core/latest/table-fences.ts', [
     [
+      'busy-process-gains-without-lag',
+      'leastLagMs(this.#context.cluster.nodes) > 0 && ',
+      '',
+      [
+        'src/core/latest/table-fences.test.ts',
+        'a read that a busy process would not let wait is a gain only if the replica lags',
+      ],
+    ],
+    [
       'tables-change-during-query',
       'return isSame ?',
       'return tables ?',

@@ -175,7 +175,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
 }
 
 /** The lag of the replica that reads would wait for. 0 if there is none. */
-function leastLagMs(nodes: readonly Node[]): number {
+export function leastLagMs(nodes: readonly Node[]): number {
   const lags = nodes.filter(node => isReadable(node, undefined)).map(node => node.replay.lagMs)
   return lags.length === 0 ? 0 : Math.min(...lags)
 }

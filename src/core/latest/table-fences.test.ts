@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { answer, newCluster } from '../../../test/core/fixtures.ts'
+import { NO_FENCE } from '../routing/fence.ts'
 import { TableFences } from './table-fences.ts'
 import { TableMarks } from './table-marks.ts'
 
@@ -9,4 +11,18 @@ const fences = new TableFences({} as never, { log: { marksFor: () => marks } } a
 test('a fence is lowered only if the read has the same tables after the answer as before it', () => {
   const offsetWith = (later: string[] | undefined) => fences.narrowed(LATEST, ['a'], { tables: () => later })?.offset
   expect([['a'], ['b'], ['a', 'b'], undefined].map(offsetWith)).toEqual([100n, undefined, undefined, undefined])
+})
+
+test('a read that a busy process would not let wait is a gain only if the replica lags', () => {
+  const needsMarksAt = (lagMs: number) => {
+    const cluster = newCluster([{ id: 'r' }])
+    cluster.observe(cluster.node('p'), answer('primary', 500, 0))
+    cluster.observe(cluster.node('r'), answer('replica', 100, 0))
+    cluster.node('r').replay.lagMs = lagMs
+
+    const latest = { ...LATEST, lineage: cluster.timeline! }
+    const busy = new TableFences({ cluster, clock: { now: () => 0 } } as never, {} as never)
+    return busy.flagged(NO_FENCE, latest, {}, () => true).needsMarks
+  }
+  expect([0, 2].map(needsMarksAt)).toEqual([undefined, true])
 })

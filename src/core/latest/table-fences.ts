@@ -12,7 +12,7 @@ import type { Fence } from '../routing/fence.ts'
 import { isReadable } from '../routing/pick-replica.ts'
 import { ReadCost } from '../routing/read-cost.ts'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
-import type { Latest } from './log-follower.ts'
+import { type Latest, leastLagMs } from './log-follower.ts'
 import type { PositionQueries } from './position-queries.ts'
 
 /** See `RouteOptions`. */
@@ -64,9 +64,14 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
     return isSame ? this.positionFor(tables, latest) : undefined
   }
 
-  /** Returns `fence`, with a flag if the read would have gone to the primary with all of `latest`. */
+  /**
+   * Returns `fence`, with a flag if lag would have sent the read to the primary with all of `latest`. While the marks let reads pass,
+   * replicas are polled rarely, so a busy process takes any wait for too long. That counts only if the replicas do lag.
+   */
   flagged(fence: Fence, latest: Latest, { cost }: TableRead, isInVainWithoutMarks: () => boolean): Fence {
-    if (!this.#isBehind(latest, LONG_WAIT_MS + (cost?.waitMs ?? 0)) && !isInVainWithoutMarks()) return fence
+    const isBehind = this.#isBehind(latest, LONG_WAIT_MS + (cost?.waitMs ?? 0))
+    if (!isBehind && !(leastLagMs(this.#context.cluster.nodes) > 0 && isInVainWithoutMarks())) return fence
+
     this.#queries.log?.want()
     return { ...fence, needsMarks: true }
   }
