@@ -71,8 +71,8 @@ export function fastest(options: FastestOptions = {}): Rung {
   })
 }
 
-/** The ladder that is used when none is configured. */
-export const DEFAULT_LADDER: Ladder = Object.freeze([fastest()])
+/** The ladder that is used when none is configured. It is not frozen, because V8 iterates a frozen array slowly. */
+export const DEFAULT_LADDER: Ladder = [fastest()]
 
 /** Whether the node is in the router's own region. Without a configured region, all nodes are near. */
 function isNear(node: Node, { region }: Cluster): boolean {

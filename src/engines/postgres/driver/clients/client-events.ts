@@ -24,7 +24,7 @@ export interface Notified {
 export class ClientEvents {
   readonly #client: EventEmitter
   readonly #emitter: EventEmitter
-  readonly #forwarded: readonly string[]
+  #forwarded: readonly string[]
   readonly #outlivesConnection: () => boolean
   /** A listener for each forwarded event. Most clients that only read never hold a connection, and need none. */
   #forwarders: readonly Listener[] | undefined
@@ -68,6 +68,17 @@ export class ClientEvents {
       connection?.on(event, listener)
     }
     this.#heard = connection
+  }
+
+  /** From now on, passes on `event` too. */
+  alsoForward(event: string): void {
+    if (this.#forwarded.includes(event)) return
+
+    const connection = this.#heard
+    this.listenTo(undefined)
+    this.#forwarded = [...this.#forwarded, event]
+    this.#forwarders = undefined
+    this.listenTo(connection)
   }
 
   /** Emits the events of a broken connection, in place of the connection's own. */
