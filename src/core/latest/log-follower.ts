@@ -87,13 +87,9 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     return this.#followed === undefined || this.#isOff() ? undefined : this.#followed.next
   }
 
-  /**
-   * Call it when a position query has failed, which the expected part may have caused. `isLateWithLog`: it has asked for that part,
-   * and has run out of time. Without a rest, a slow log would then hold up every second query.
-   */
-  queryFailed(primary: Node, error: unknown, isLateWithLog: boolean): void {
-    if (isLateWithLog) this.#failed(primary, error)
-    else this.#followed = undefined
+  /** Call it when a position query has failed, which the expected part may have caused. */
+  queryFailed(): void {
+    this.#followed = undefined
   }
 
   /** Call it when replication lag keeps a read on the primary, or would do so without the marks. */
@@ -124,7 +120,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     if (marks?.hasUnread === false && hasNoneEnded) return undefined
 
     const goesOn = marks !== undefined && !marks.isFull && latest.offset - marks.readTo <= MAX_BACKLOG
-    return this.#read(primary, answer, latest, goesOn ? this.#followed : undefined).catch(error => this.#failed(primary, error))
+    return this.#read(primary, answer, latest, goesOn ? this.#followed : undefined).catch(error => this.failed(primary, error))
   }
 
   #isOff(): boolean {
@@ -158,8 +154,11 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     this.#hasExceededBudget ||= isExceeded
   }
 
-  /** On demand, a single failure is not logged: it is normal when the primary stops, which has a log line of its own. */
-  #failed(primary: Node, error: unknown): void {
+  /**
+   * The log could not be read, or not in time. Drops the marks and begins a rest, so that nothing is {@link expected}.
+   * On demand, a single failure is not logged: it is normal when the primary stops, which has a log line of its own.
+   */
+  failed(primary: Node, error: unknown): void {
     const { clock, monitor, warn } = this.#context
     this.#followed = undefined
     this.obstacle = error instanceof LogUnavailable ? error.message : undefined

@@ -387,7 +387,7 @@ describe('the position query brings the log along', () => {
     await expectCurrent(db, 'busy')
   })
 
-  test('until the log makes it miss its time limit', async () => {
+  test('until the log makes it miss its time limit, and then it asks for the position alone', async () => {
     const { db, warnings } = await open('app', { latestByTable: true, pollTimeoutMs: 2_000 })
     await pauseWithMarks(db, 'quiet')
     const { rows } = await outsider.query("SELECT pg_get_functiondef('tidemark_log.changes_since'::regproc) AS text")
@@ -396,8 +396,9 @@ describe('the position query brings the log along', () => {
     onTestFinished(async () => void (await outsider.query(`${rows[0].text}; SELECT pg_advisory_unlock(1)`)))
     await outsider.query('INSERT INTO quiet VALUES (1)')
 
-    await expectCurrent(db, 'quiet')
+    expect(await partsOf(db).core.executor.positions.latest()).toBeDefined()
     expect(warnings).toContainEqual(expect.stringMatching(/could not be read \(no answer/))
+    await expectCurrent(db, 'quiet')
   })
 
   test('and still answers when the right has been taken away', async () => {
