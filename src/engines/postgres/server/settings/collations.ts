@@ -54,12 +54,20 @@ export interface CollationRow {
   readonly version: string | null
 }
 
+interface Comparison {
+  readonly primary: CollationView
+  readonly hasOtherLibrary: boolean
+  readonly difference: string | undefined
+}
+
 export class CollationView implements NodeView {
   /** For a server that has not answered in time. */
   static readonly UNKNOWN: CollationView = new CollationView([])
   readonly database = ''
   readonly #used = new Map<string, CollationRow>()
   readonly #libraries = new Map<string, string>()
+  /** Views never change, and each poll compares the same two. */
+  #compared: Comparison | undefined
 
   constructor(rows: readonly CollationRow[]) {
     for (const row of rows) {
@@ -71,12 +79,23 @@ export class CollationView implements NodeView {
 
   /** Whether a collation that a later migration uses could differ. */
   hasOtherLibraryThan(primary: CollationView): boolean {
-    return [...this.#libraries].some(([provider, version]) => (primary.#libraries.get(provider) ?? version) !== version)
+    return this.#comparedWith(primary).hasOtherLibrary
   }
 
   differenceFrom(primary: CollationView): string | undefined {
     if (this === CollationView.UNKNOWN) return 'it has not reported the versions of its collations yet'
+    return this.#comparedWith(primary).difference
+  }
 
+  #comparedWith(primary: CollationView): Comparison {
+    if (this.#compared?.primary === primary) return this.#compared
+
+    const hasOtherLibrary = this.#libraries.entries().some(([provider, own]) => (primary.#libraries.get(provider) ?? own) !== own)
+    this.#compared = { primary, hasOtherLibrary, difference: this.#findDifferenceFrom(primary) }
+    return this.#compared
+  }
+
+  #findDifferenceFrom(primary: CollationView): string | undefined {
     for (const [name, row] of this.#used) {
       const [own, other] = this.#versionsOf(name, row, primary)
       if (other === undefined || own === other) continue
