@@ -39,7 +39,7 @@ function step(cluster: Cluster, fence: Fence, other: Partial<Situation> = {}): S
     fallbacksInFlight: 0,
     ownInFlight: 0,
     pinShare: 0,
-    writeQuorum: 1,
+    writeQuorum: () => 1,
     cached: undefined,
     turn: 0,
   }

@@ -86,7 +86,7 @@ function isNear(node: Node, { region }: Cluster): boolean {
 function waitIfSooner(situation: Situation, other: Node | undefined): Step {
   const { cluster, excluded, fence, now } = situation
   if (fence.kind !== 'at') return undefined
-  const leastMs = fence.isLatest ? (situation.allowedWaitMs ?? LATEST_WAIT_MS) : 0
+  const leastMs = fence.isLatest ? (situation.allowedWaitMs?.() ?? LATEST_WAIT_MS) : 0
   const otherMs = other === undefined ? ALONE_MS : Math.max(leastMs, expectedAnswerMs(other, situation))
   const isSooner = (node: Node) => {
     if (!isReadable(node, excluded) || node.balanced || (other !== undefined && !isNear(node, cluster))) return false

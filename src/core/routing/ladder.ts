@@ -50,7 +50,7 @@ export interface Situation {
   /** This read has waited for a replica, but none caught up in time. */
   readonly hasWaited?: boolean | undefined
   /** With the guarantee `latest`: how long the read may wait for a replica, even if the primary would be quicker. */
-  readonly allowedWaitMs?: number | undefined
+  readonly allowedWaitMs?: () => number | undefined
   /** A replica refused the statement because it writes. So only the primary can run it. */
   readonly needsPrimary?: boolean | undefined
   /** The share of this router's last thousand or so reads that `sticky()` has sent to the primary. From 0 to 1. */
@@ -59,7 +59,7 @@ export interface Situation {
    * The minimum number of servers, including the primary, that have applied a write when it is acknowledged. The database's
    * write policy determines this number.
    */
-  readonly writeQuorum: number
+  readonly writeQuorum: () => number
   /** The user's own value from the session cache, if it is new enough for the fence. */
   readonly cached: CachedValue | undefined
   /** The replica that the read's session or client stays with. Another one may cost a position query and a wait. */

@@ -28,7 +28,7 @@ interface CachedRead extends ReadFacts {
 const DEFAULT_RUNG = sessionCache()
 
 /** The parts of a `Situation` that `sessionCache()` ignores. */
-const NO_LOAD = { excluded: undefined, fallbacksInFlight: 0, ownInFlight: 0, pinShare: 0, writeQuorum: 1, turn: 0 }
+const NO_LOAD = { excluded: undefined, fallbacksInFlight: 0, ownInFlight: 0, pinShare: 0, writeQuorum: () => 1, turn: 0 }
 
 const FROM_MEMORY: Omit<Outcome, 'guarantee'> = {
   node: SESSION_CACHE,

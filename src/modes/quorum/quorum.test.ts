@@ -15,7 +15,7 @@ const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: tim
 
 function step(rung: Quorum, cluster: Cluster, other: Partial<Situation> = {}) {
   const fixed = { now: 10, excluded: undefined, fallbacksInFlight: 0, ownInFlight: 0, pinShare: 0, cached: undefined, turn: 0 }
-  return rulesOf(rung).step({ cluster, fence: NO_FENCE, writeQuorum: 2, ...fixed, ...other })
+  return rulesOf(rung).step({ cluster, fence: NO_FENCE, writeQuorum: () => 2, ...fixed, ...other })
 }
 const queried = (rung: Quorum, cluster: Cluster, other?: Partial<Situation>) => {
   const decided = step(rung, cluster, other)
@@ -65,9 +65,9 @@ describe('w + r > n', () => {
 
   test('is also checked for the ladder of a single query, and can be switched off', () => {
     const cluster = clusterAt(100, 100, 100)
-    const refused = step(quorum(2), cluster, { writeQuorum: 1 })
+    const refused = step(quorum(2), cluster, { writeQuorum: () => 1 })
     expect(refused).toMatchObject({ kind: 'refusal', error: { message: expect.stringContaining('1 + 2 is not more than 3') } })
-    expect(queried(quorum(2, { allowPartial: true }), cluster, { writeQuorum: 1 })).toBe('2 of r1,r2,p')
+    expect(queried(quorum(2, { allowPartial: true }), cluster, { writeQuorum: () => 1 })).toBe('2 of r1,r2,p')
     expect(() => checkQuorums([quorum(1, { allowPartial: true })], undefined, ofSize(3))).not.toThrow()
     expect([quorum().fenced, quorum(2, { allowPartial: true }).fenced]).toEqual([true, false])
   })

@@ -119,8 +119,8 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
       const nodeCount = cluster.nodes.length
       const readSize = sizeOf(nodeCount)
       // Quorums are also checked when the database starts. But a ladder may be given for one query only, and nodes may join later.
-      if (!allowPartial && writeQuorum + readSize <= nodeCount) {
-        return { kind: 'refusal', error: intersectionError(writeQuorum, readSize, nodeCount) }
+      if (!allowPartial && writeQuorum() + readSize <= nodeCount) {
+        return { kind: 'refusal', error: intersectionError(writeQuorum(), readSize, nodeCount) }
       }
       const candidates = inQueryOrder(cluster, excluded, turn)
       if (candidates.length < readSize) return undefined

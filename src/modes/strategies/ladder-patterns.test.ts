@@ -26,7 +26,7 @@ function step(rung: Rung, cluster: Cluster, fence: Fence, other: Partial<Situati
     fallbacksInFlight: 0,
     ownInFlight: 0,
     pinShare: 0,
-    writeQuorum: 1,
+    writeQuorum: () => 1,
     cached: undefined,
     turn: 0,
   }

@@ -22,7 +22,7 @@ function situation(cluster: Cluster, fence: Fence, other: Partial<Situation> = {
     fallbacksInFlight: 0,
     ownInFlight: 0,
     pinShare: 0,
-    writeQuorum: 1,
+    writeQuorum: () => 1,
     cached: undefined,
     turn: 0,
   }
