@@ -7,7 +7,8 @@ export function cpuInNode({ ratios }) {
   const span = rows => {
     const valid = rows.flatMap(Object.values).filter(({ control }) => !control.isOff)
     const all = valid.map(({ cpu }) => cpu.ratio)
-    return `${Math.min(...all).toFixed(1)} to ${Math.max(...all).toFixed(1)} times`
+    const [least, most] = [Math.min(...all), Math.max(...all)].map(ratio => ratio.toFixed(1))
+    return least === most ? `${least} times` : `${least} to ${most} times`
   }
 
   return [
