@@ -47,7 +47,7 @@ export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/latest/table-fences.ts', [
     [
       'busy-process-gains-without-lag',
-      'leastLagMs(this.#context.cluster.nodes) > 0 && ',
+      'leastLagMs(this.#context.cluster) > 0 && ',
       '',
       [
         'src/core/latest/table-fences.test.ts',

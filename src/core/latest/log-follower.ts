@@ -9,11 +9,13 @@
  * more than it costs (`log-budget.ts`). With `latestByTable: true` it is always followed, within the budget for records.
  */
 
+import type { Cluster } from '../cluster/cluster.ts'
 import type { EngineNode, LatestAnswer, Lease } from '../engine/engine.ts'
 import { type ExpectedPart, LogUnavailable } from '../engine/log-part.ts'
 import type { ExecutionContext } from '../execution/execution-context.ts'
 import type { Node } from '../node/node.ts'
 import type { Observation } from '../position/timeline.ts'
+import { isNear } from '../routing/fastest.ts'
 import type { FencePosition } from '../routing/fence.ts'
 import { isReadable } from '../routing/pick-replica.ts'
 import { LogBudget } from './log-budget.ts'
@@ -29,7 +31,8 @@ interface Followed {
   /** The last answer that the marks have taken in, and its position. */
   readonly answer: LatestAnswer
   readonly latest: Latest
-  readonly next: ExpectedPart
+  /** `undefined`: the next position query is sent without the log. */
+  readonly next: ExpectedPart | undefined
 }
 
 /** With more unread log than this, the marks begin anew. In bytes, or the engine's units. */
@@ -53,7 +56,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
   obstacle: string | undefined
   readonly #context: ExecutionContext<L, N>
   readonly #isOnDemand: boolean
-  readonly #budget = new LogBudget(() => leastLagMs(this.#context.cluster.nodes))
+  readonly #budget = new LogBudget(() => leastLagMs(this.#context.cluster))
   #followed: Followed | undefined
   #wantedAt = Number.NEGATIVE_INFINITY
   /** The attempts in a row that have failed. */
@@ -82,14 +85,17 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     return now - this.#wantedAt > this.everyMs && !this.#budget.isResting(now)
   }
 
-  /** What {@link follow} will read after the next answer. `undefined`: nothing, or the marks must begin anew. */
+  /** What {@link follow} will read after the next answer. `undefined`: nothing, or it is not to be brought along. */
   get expected(): ExpectedPart | undefined {
     return this.#followed === undefined || this.#isOff() ? undefined : this.#followed.next
   }
 
-  /** Call it when a position query has failed, which the expected part may have caused. */
+  /**
+   * Call it when a position query has failed. The expected part may have caused that, so the next one is read by a query of its own.
+   * The marks stay, since there was no answer to take in.
+   */
   queryFailed(): void {
-    this.#followed = undefined
+    this.#followed &&= { ...this.#followed, next: undefined }
   }
 
   /** Call it when replication lag keeps a read on the primary, or would do so without the marks. */
@@ -173,9 +179,11 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
   }
 }
 
-/** The lag of the replica that reads would wait for. 0 if there is none. */
-export function leastLagMs(nodes: readonly Node[]): number {
-  const lags = nodes.filter(node => isReadable(node, undefined)).map(node => node.replay.lagMs)
+/** The lag of the replica that reads would wait for: a nearby one, if there is any. 0 if there is no replica. */
+export function leastLagMs(cluster: Cluster): number {
+  const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
+  const nearby = replicas.filter(node => isNear(node, cluster))
+  const lags = (nearby.length > 0 ? nearby : replicas).map(node => node.replay.lagMs)
   return lags.length === 0 ? 0 : Math.min(...lags)
 }
 

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { answer, newCluster } from '../../../test/core/fixtures.ts'
 import { NO_FENCE } from '../routing/fence.ts'
+import { leastLagMs } from './log-follower.ts'
 import { TableFences } from './table-fences.ts'
 import { TableMarks } from './table-marks.ts'
 
@@ -25,4 +26,13 @@ test('a read that a busy process would not let wait is a gain only if the replic
     return busy.flagged(NO_FENCE, latest, {}, () => true).needsMarks
   }
   expect([0, 2].map(needsMarksAt)).toEqual([undefined, true])
+})
+
+test('a replica in another region does not hide the lag of the nearby one', () => {
+  const replica = (region: string, lagMs: number) => ({ region, role: 'replica', usable: true, weight: 1, replay: { lagMs } })
+  const lagOf = (region: string | undefined, ...nodes: object[]) => leastLagMs({ region, nodes } as never)
+
+  expect(lagOf('here', replica('here', 200), replica('far', 0))).toBe(200)
+  expect(lagOf('here', replica('far', 30))).toBe(30)
+  expect(lagOf(undefined, replica('here', 200), replica('far', 0))).toBe(0)
 })

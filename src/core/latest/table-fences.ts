@@ -70,7 +70,7 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
    */
   flagged(fence: Fence, latest: Latest, { cost }: TableRead, isInVainWithoutMarks: () => boolean): Fence {
     const isBehind = this.#isBehind(latest, LONG_WAIT_MS + (cost?.waitMs ?? 0))
-    if (!isBehind && !(leastLagMs(this.#context.cluster.nodes) > 0 && isInVainWithoutMarks())) return fence
+    if (!isBehind && !(leastLagMs(this.#context.cluster) > 0 && isInVainWithoutMarks())) return fence
 
     this.#queries.log?.want()
     return { ...fence, needsMarks: true }

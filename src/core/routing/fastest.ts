@@ -75,7 +75,7 @@ export function fastest(options: FastestOptions = {}): Rung {
 export const DEFAULT_LADDER: Ladder = [fastest()]
 
 /** Whether the node is in the router's own region. Without a configured region, all nodes are near. */
-function isNear(node: Node, { region }: Cluster): boolean {
+export function isNear(node: Node, { region }: Cluster): boolean {
   return region === undefined || node.region === region
 }
 

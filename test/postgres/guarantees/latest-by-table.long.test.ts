@@ -5,7 +5,7 @@
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
-import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { grantsCommand } from '../../../src/cli/grants/grants-command.ts'
 import type { Terminal } from '../../../src/cli/terminal.ts'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
@@ -388,7 +388,7 @@ describe('the position query brings the log along', () => {
   })
 
   test('until the log makes it miss its time limit, and then it asks for the position alone', async () => {
-    const { db, warnings } = await open('app', { latestByTable: true, pollTimeoutMs: 2_000 })
+    const { db, warnings } = await open('app', { latestByTable: true, pollTimeoutMs: 5_000 })
     await pauseWithMarks(db, 'quiet')
     const { rows } = await outsider.query("SELECT pg_get_functiondef('tidemark_log.changes_since'::regproc) AS text")
     await outsider.query('SELECT pg_advisory_lock(1)')
@@ -399,6 +399,24 @@ describe('the position query brings the log along', () => {
     expect(await partsOf(db).core.executor.positions.latest()).toBeDefined()
     expect(warnings).toContainEqual(expect.stringMatching(/could not be read \(no answer/))
     await expectCurrent(db, 'quiet')
+  })
+
+  test('but a primary that stalls is asked only once, and costs no marks', async () => {
+    const { db, warnings } = await open('app', { latestByTable: true, pollTimeoutMs: 5_000 })
+    await pauseWithMarks(db, 'quiet')
+    const { core } = partsOf(db)
+    const onPrimary = core.nodes.find(({ node }) => node.role === 'primary')
+    const askedAlone = vi.spyOn(onPrimary, 'latest')
+
+    await cluster.freeze('primary')
+    const position = await core.executor.positions.latest().finally(() => cluster.thaw('primary'))
+    expect(position).toBeUndefined()
+    expect(askedAlone).not.toHaveBeenCalled()
+
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await until(() => countOf(db.pool, 'quiet').then(() => last?.node === 'replica-1'), 'the paused replica serves again')
+    expect(warnings).not.toContainEqual(expect.stringMatching(/could not be read/))
+    await expectCurrent(db, 'busy')
   })
 
   test('and still answers when the right has been taken away', async () => {
