@@ -218,6 +218,11 @@ export class Monitor {
     return this.#pollers.find(poller => poller.node === node)?.lastAnswer
   }
 
+  /** Whether a poll of the node is under way, or its last one has failed. */
+  awaitsAnswerOf(node: Node): boolean {
+    return node.health.unanswered > 0 || this.#pollers.some(poller => poller.node === node && poller.isPolling)
+  }
+
   async #refresh(): Promise<void> {
     await Promise.all(this.#pollers.map(poller => poller.refresh()))
   }
@@ -268,6 +273,10 @@ class Poller {
     this.node = node
     this.#context = context
     this.#renewal = new Renewal(node, context.cluster, context.clock)
+  }
+
+  get isPolling(): boolean {
+    return this.#polling
   }
 
   reconnect(): Promise<void> | undefined {

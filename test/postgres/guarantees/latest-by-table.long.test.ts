@@ -8,7 +8,7 @@ import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { grantsCommand } from '../../../src/cli/grants/grants-command.ts'
 import type { Terminal } from '../../../src/cli/terminal.ts'
-import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.ts'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.ts'
 import { grantsFor } from '../../../src/engines/postgres/server/grants/grants.ts'
 import { parseLsn } from '../../../src/engines/postgres/server/wal/lsn.ts'
 import { type Outcome, primary, replica } from '../../../src/index.ts'
@@ -77,7 +77,7 @@ async function connect(url = cluster.url('primary')): Promise<pg.Client> {
   return client
 }
 
-async function open(user = 'app', options: { latestByTable?: boolean; pollTimeoutMs?: number } = { latestByTable: true }) {
+async function open(user = 'app', options: Partial<TidemarkConfig> = { latestByTable: true }) {
   const warnings: string[] = []
   const db = await tidemark({
     waitForCatalog: true,
@@ -387,8 +387,8 @@ describe('the position query brings the log along', () => {
     await expectCurrent(db, 'busy')
   })
 
-  test('until the log makes it miss its time limit, and then it asks for the position alone', async () => {
-    const { db, warnings } = await open('app', { latestByTable: true, pollTimeoutMs: 5_000 })
+  test.each([500, 60_000])('and is repeated alone if the log is too slow, with polls every %i ms', async pollIntervalMs => {
+    const { db, warnings } = await open('app', { latestByTable: true, pollTimeoutMs: 5_000, pollIntervalMs })
     await pauseWithMarks(db, 'quiet')
     const { rows } = await outsider.query("SELECT pg_get_functiondef('tidemark_log.changes_since'::regproc) AS text")
     await outsider.query('SELECT pg_advisory_lock(1)')
