@@ -1,10 +1,10 @@
 import pg from 'pg'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.ts'
 import { type Cluster, startCluster } from '../../src/testing/index.ts'
 import { until } from '../support/database.ts'
 import { lock, untilBlocked } from '../support/locks.ts'
-import { BEYOND_PATIENCE_MS } from '../support/patience.ts'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.ts'
 import { withClient } from './setup.ts'
 
 // Settings, locks and temporary objects of a client last until its next statement, and no other client sees them. Each test also runs
@@ -267,6 +267,39 @@ test('what the application does to each new connection lasts: a reset does not t
   } finally {
     await own.close()
   }
+})
+
+test('a custom Client that costs many logins is logged, and a listener in its place keeps the connection', async () => {
+  const run = async (pool: pg.PoolConfig, onConnect?: (client: pg.PoolClient) => void) => {
+    const warnings: string[] = []
+    const logger = { warn: (line: string) => void warnings.push(line) }
+    const options = { max: 1, idleTimeoutMillis: BEYOND_PATIENCE_MS, ...pool }
+    const own = await tidemark({ primary: cluster.url('primary'), pool: options, logger, pollTimeoutMs: PATIENCE_MS })
+    onTestFinished(() => own.close())
+    if (onConnect !== undefined) own.pool.on('connect', onConnect)
+
+    const pids = new Set<number>()
+    for (let round = 0; round < 25; round++) {
+      await withClient(own.pool, async client => {
+        pids.add((await client.query('select pg_backend_pid() as pid')).rows[0].pid)
+        await client.query("select set_tenant('a')")
+      })
+    }
+    return { logins: pids.size, lines: warnings.filter(line => line.includes('custom Client')).length }
+  }
+
+  expect(await run({ Client: class extends pg.Client {} as never })).toEqual({ logins: 25, lines: 1 })
+
+  let wrapped = 0
+  const wrap = (client: pg.PoolClient) => {
+    const query = client.query.bind(client)
+    client.query = (...args) => {
+      if (args[0] === "select set_tenant('a')") wrapped++
+      return query(...args)
+    }
+  }
+  expect(await run({}, wrap)).toEqual({ logins: 1, lines: 0 })
+  expect(wrapped).toBe(25)
 })
 
 test('a connection that cannot be reset is closed', async () => {

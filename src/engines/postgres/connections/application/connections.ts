@@ -128,6 +128,10 @@ export class Connections {
     if (this.#ownsPool) this.pool.on('error', () => {})
   }
 
+  onWarning(warn: (message: string) => void): void {
+    this.#resets.warn = warn
+  }
+
   /** The pooler in front of the server, such as PgBouncer. `undefined` until one is detected. */
   get pooler(): Pooler | undefined {
     return this.#check.pooler

@@ -17,6 +17,11 @@ import type { SetUps } from './set-up.ts'
 
 /** A caller waits at most this long for a reset. It may hang on a lock, which is not the caller's concern (rule 11). */
 const WAIT_MS = 50
+/** Fewer closed connections than this may be those of a migration or a script. */
+const MANY_CLOSED = 20
+
+const CUSTOM_CLIENT =
+  "connections of a custom Client class cannot be reset, so Tidemark keeps closing them. The logins can cost a server more than replicas save it. Move the class's work to a connect listener: see docs/recipes/orms.md#settings-that-you-must-move"
 
 const OWN_LOCKS = `SELECT FROM pg_catalog.pg_locks
   WHERE locktype OPERATOR(pg_catalog.=) 'advisory' AND pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()`
@@ -24,6 +29,8 @@ const OWN_LOCKS = `SELECT FROM pg_catalog.pg_locks
 type ProbeMode = (connection: Connection) => Promise<PoolMode>
 
 export class Resets {
+  /** Gets one line if connections are often closed instead. */
+  warn: ((message: string) => void) | undefined
   readonly #setUps: SetUps
   readonly #clock: Clock
   readonly #timeoutMs: number
@@ -31,6 +38,7 @@ export class Resets {
   readonly #running = new Set<Promise<void>>()
   /** Lets the waiting caller go on. */
   #endWait: (() => void) | undefined
+  #closedCount = 0
 
   constructor(setUps: SetUps, clock: Clock, timeoutMs: number, probeMode: ProbeMode) {
     this.#setUps = setUps
@@ -55,6 +63,8 @@ export class Resets {
   begin(lease: PooledLease, release: (isReset: boolean) => void): void {
     const { connection, tag, isReset: hasTravelled } = lease
     lease.isReset = false
+    if (!this.#setUps.canRepeat && ++this.#closedCount === MANY_CLOSED) this.warn?.(CUSTOM_CLIENT)
+
     const mayShareSession = tag.pooler !== undefined && tag.pooler.mode !== 'session'
     if (!this.#setUps.canRepeat || (mayShareSession && connection.getTransactionStatus?.() !== 'I')) {
       release(false)
