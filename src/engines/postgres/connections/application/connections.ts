@@ -32,7 +32,7 @@ import { clientsOf } from '../../driver/clients/client-fields.ts'
 import { nextIdleClient, stopIdleTimers, takeIdleClient } from '../../driver/clients/idle-clients.ts'
 import { endPool, requestClient } from '../../driver/clients/request-client.ts'
 import { LOGIN_TIMEOUT_MS, limitLogins } from '../../driver/config/limit-logins.ts'
-import { allowExit, type Connection, type Driver, destroy, untilDestroyed } from '../../driver/driver.ts'
+import { allowExit, type Connection, type Driver, destroy, failStatementsAtEnd, untilDestroyed } from '../../driver/driver.ts'
 import { connectTimedOut } from '../../driver/driver-errors.ts'
 import { onOwnConnection } from '../../driver/own/own-connection.ts'
 import type { ServerIdentity } from '../../server/position-query.ts'
@@ -70,6 +70,8 @@ export class Connections {
   onGivenBack: ((lease: PooledLease) => void) | undefined
   /** Whether Tidemark has created the pool. Otherwise it belongs to the application. */
   readonly #ownsPool: boolean
+  /** Whether the connections are pipelined although the application has not asked for it. */
+  readonly #addsPipeline: boolean
   readonly #node: Node
   readonly #clock: Clock
   readonly #check: ConnectionCheck
@@ -99,6 +101,7 @@ export class Connections {
     this.#node = node
     this.#clock = clock
     this.#ownsPool = spec.pool === undefined
+    this.#addsPipeline = this.#ownsPool && spec.clientConfig.pipeline !== true
     this.pool = spec.pool ?? new driver.Pool({ ...spec.clientConfig, ...PIPELINED })
     this.#reuse = new ReuseRules(node, this.pool, clock)
 
@@ -496,6 +499,10 @@ export class Connections {
     // Besides failing the query, the driver emits "error". Without a listener that would end the process.
     connection.on('error', error => this.#onBroken(connection, error))
     connection.on('end', () => this.#onBroken(connection))
+
+    // A deadline in the application's listener or `Client` class relies on `end()`, as on a dead network.
+    const isLeased = () => this.#leased.values().some(lease => lease.connection === connection)
+    if (this.#addsPipeline) failStatementsAtEnd(connection, isLeased)
     return this.#checkNew(connection, hold)
   }
 
