@@ -277,7 +277,9 @@ describe.each(['knex2', 'knex'])('%s', name => {
 test('with query_timeout, rows and values die in the young generation', async () => {
   const valueKb = 100
   const given = { connection: servers.login(), options: servers.options({ pool: { query_timeout: PATIENCE_MS } }), valueKb }
-  const flags = ['--expose-gc', '--min-semi-space-size=64', '--max-semi-space-size=64', '--no-flush-bytecode']
+  // On a busy machine V8 would begin to mark during the calls, which promotes values that die a moment later.
+  const onlyOwnCollections = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--no-incremental-marking']
+  const flags = ['--expose-gc', '--no-flush-bytecode', ...onlyOwnCollections]
   const program = join(import.meta.dirname, 'promoted-bytes.mjs')
 
   const { stdout } = await promisify(execFile)(process.execPath, [...flags, program, JSON.stringify(given)])
