@@ -102,15 +102,17 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
   })
 
   test("another visitor does not get it from its author's cache", async () => {
-    const other = await browser.newPage()
+    // This visitor has cookies but no tab: its first page is not ready, and a tab would reload it during the next visit.
+    const other = await browser.newContext()
     onTestFinished(() => other.close())
     // A visitor's first page needs every commit, and so bypasses the cache.
-    await other.goto(`${app.url}/albums/dunes`)
+    await other.request.get(`${app.url}/albums/dunes`)
     await page.reload()
     expect(await shownText()).toContain('Syncing')
 
-    const response = await other.goto(page.url())
-    expect(response!.headers()['tidemark-freshness']).not.toBe('cached')
+    const response = await other.request.get(page.url())
+    expect(response.status()).toBe(200)
+    expect(response.headers()['tidemark-freshness']).not.toBe('cached')
   })
 
   test('a double click submits the form once', async () => {
