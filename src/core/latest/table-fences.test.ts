@@ -28,6 +28,18 @@ test('a read that a busy process would not let wait is a gain only if the replic
   expect([0, 2].map(needsMarksAt)).toEqual([undefined, true])
 })
 
+test('a read that could have waited for the replica is no gain', () => {
+  const needsMarksAfter = (waitMs: number) => {
+    const cluster = {
+      nodes: [{ role: 'replica', usable: true, weight: 1, replay: { lagMs: waitMs } }],
+      expectedWaitMs: () => waitMs,
+    }
+    const idle = new TableFences({ cluster, clock: { now: () => 0 } } as never, {} as never)
+    return idle.flagged(NO_FENCE, LATEST, {}, () => false).needsMarks
+  }
+  expect([2, 8, 12].map(needsMarksAfter)).toEqual([undefined, undefined, true])
+})
+
 test('a replica in another region does not hide the lag of the nearby one', () => {
   const replica = (region: string, lagMs: number) => ({ region, role: 'replica', usable: true, weight: 1, replay: { lagMs } })
   const lagOf = (region: string | undefined, ...nodes: object[]) => leastLagMs({ region, nodes } as never)

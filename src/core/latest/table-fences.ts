@@ -21,9 +21,6 @@ export interface TableRead {
   readonly cost?: ReadCost | undefined
 }
 
-/** Besides its own time, one read could wait this long for a replica, but the other reads of its page could not. Milliseconds. */
-const LONG_WAIT_MS = LATEST_WAIT_MS / 2
-
 export class TableFences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #queries: PositionQueries<L, N>
@@ -67,9 +64,10 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
   /**
    * Returns `fence`, with a flag if lag would have sent the read to the primary with all of `latest`. While the marks let reads pass,
    * replicas are polled rarely, so a busy process takes any wait for too long. That counts only if the replicas do lag.
+   * A wait within the allowance is no gain: a replica would have served that read, and had the commit for the rest of its page.
    */
   flagged(fence: Fence, latest: Latest, { cost }: TableRead, isInVainWithoutMarks: () => boolean): Fence {
-    const isBehind = this.#isBehind(latest, LONG_WAIT_MS + (cost?.waitMs ?? 0))
+    const isBehind = this.#isBehind(latest, LATEST_WAIT_MS + (cost?.waitMs ?? 0))
     if (!isBehind && !(leastLagMs(this.#context.cluster) > 0 && isInVainWithoutMarks())) return fence
 
     this.#queries.log?.want()
