@@ -302,6 +302,23 @@ test('a custom Client that costs many logins is logged, and a listener in its pl
   expect(wrapped).toBe(25)
 })
 
+test("the logins of a custom Client are also logged for the read pool's connections to the primary", async () => {
+  const warnings: string[] = []
+  const logger = { warn: (line: string) => void warnings.push(line) }
+  const pool = { max: 2, Client: class extends pg.Client {} as never }
+  const [primary, ...replicas] = cluster.urls
+  const own = await tidemark({ primary, replicas, pool, logger, pollTimeoutMs: PATIENCE_MS })
+  onTestFinished(() => own.close())
+
+  for (let round = 0; round < 25; round++) {
+    await withClient(own.replica.pool, async client => {
+      await client.query("set app.tenant = 'a'")
+      await client.query('select pg_backend_pid()')
+    })
+  }
+  expect(warnings.filter(line => line.includes('custom Client'))).toHaveLength(1)
+})
+
 test('a connection that cannot be reset is closed', async () => {
   // The commands that a client runs while it connects cannot be repeated.
   class OwnClient extends pg.Client {
