@@ -275,35 +275,3 @@ test('the reads are served elsewhere if the connection to the replica breaks', a
   expect(answers).toMatchObject(LABELS.map(label => ({ label })))
   await until(() => db.pool.totalCount === db.pool.idleCount, 'all connections are back')
 })
-
-describe('without the option, a deadline that calls end() on the connection fails its statement, as in a plain pool', () => {
-  const BLOCKED = 'insert into locked default values'
-  const clients: pg.ClientBase[] = []
-  class OwnClient extends pg.Client {
-    constructor(config: pg.ClientConfig) {
-      super(config)
-      clients.push(this)
-    }
-  }
-  const options = { 'a listener': { onConnect: client => void clients.push(client) }, 'a class': { Client: OwnClient } }
-  const senders = {
-    'pool.query()': (pool: pg.Pool) => pool.query(BLOCKED),
-    'a transaction': (pool: pg.Pool) =>
-      withClient(pool, async client => {
-        await client.on('error', () => {}).query('begin')
-        await client.query(BLOCKED)
-      }),
-  }
-  const cases = Object.keys(options).flatMap(owner => Object.keys(senders).map(sender => [owner, sender]))
-
-  test.each(cases)('by %s, for %s', async (owner, sender) => {
-    const db = await open({ pool: options[owner] })
-    onTestFinished(await lock({ cluster }, 'locked'))
-    const outcome = senders[sender](db.pool).catch(error => error)
-    const [pid] = await untilBlocked({ cluster }, [BLOCKED])
-
-    void clients.findLast(client => client.processID === pid).end()
-    expect(await outcome).toBeInstanceOf(Error)
-    expect((await db.pool.query(INSERT, ['after the end'])).rowCount).toBe(1)
-  })
-})

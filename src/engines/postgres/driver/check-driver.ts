@@ -11,7 +11,8 @@ import { ConfigurationError } from '../../../core/support/errors.ts'
 
 /** The members by their owner. `readyForQuery` is missing: it exists only after an answer. */
 const MEMBERS = {
-  Client: 'getTransactionStatus pipeline processID secretKey connection connectionParameters unref _queryQueue _pulseQueryQueue',
+  Client: `getTransactionStatus pipeline processID secretKey connection connectionParameters unref _queryQueue _pulseQueryQueue
+    _getActiveQuery _errorAllQueries`,
   Connection: `stream parsedStatements submittedNamedStatements close parse bind describe execute sync cancel requestSsl
     _ending`,
   Query: `submit requiresPreparation queryMode handleRowDescription handleDataRow handleCommandComplete handleEmptyQuery

@@ -176,16 +176,25 @@ export function isDriverTimeout(error: unknown): boolean {
   return error instanceof Error && !isServerError(error) && error.message === DRIVER_TIMEOUT
 }
 
+const causedByApplication = new WeakSet<Error>()
+
+/** The driver's error for a statement that the application has aborted with `end()`. */
+export function endedByApplication(): Error {
+  const error = new Error('Connection terminated')
+  causedByApplication.add(error)
+  return error
+}
+
 /**
  * The known cause of a failed *read*, for which another node may serve it. `undefined`: see {@link isRetryable}.
  *
  * A time-out goes to the caller. The caller has set the limit and does not want to wait longer, and the next
- * node would be as slow.
+ * node would be as slow. The same holds for a read that the application has aborted.
  */
 export function rerouteReasonOf(error: unknown, onStandby: boolean): RerouteReason | undefined {
   if (error instanceof ServerReplacedError) return 'new-incarnation'
   if (error instanceof BlockedReadError) return 'recovery-conflict'
-  if (!(error instanceof Error)) return undefined
+  if (!(error instanceof Error) || causedByApplication.has(error)) return undefined
   const code = String((error as CodedError).code ?? '')
   if (isServerError(error)) return reasonOfServerError(error, code, onStandby)
   if (SYSTEM_ERRORS.has(code)) return 'unreachable'
@@ -217,7 +226,7 @@ function reasonOfServerError(error: Error & CodedError, code: string, onStandby:
  * same.
  */
 export function withCallersStack(error: unknown): unknown {
-  if (isServerError(error) || rerouteReasonOf(error, false) !== undefined)
+  if (isServerError(error) || rerouteReasonOf(error, false) !== undefined || causedByApplication.has(error as Error))
     Error.captureStackTrace(error as Error, withCallersStack)
   return error
 }

@@ -29,10 +29,11 @@ import { EarlyConnection } from '../../../sql/connections/early-connection.ts'
 import { noteRelease } from '../../../sql/connections/repeated-set-up.ts'
 import type { PostgresNodeSpec } from '../../config.ts'
 import { clientsOf } from '../../driver/clients/client-fields.ts'
+import { failStatementsAtEnd } from '../../driver/clients/end-client.ts'
 import { nextIdleClient, stopIdleTimers, takeIdleClient } from '../../driver/clients/idle-clients.ts'
 import { endPool, requestClient } from '../../driver/clients/request-client.ts'
 import { LOGIN_TIMEOUT_MS, limitLogins } from '../../driver/config/limit-logins.ts'
-import { allowExit, type Connection, type Driver, destroy, failStatementsAtEnd, untilDestroyed } from '../../driver/driver.ts'
+import { allowExit, type Connection, type Driver, destroy, untilDestroyed } from '../../driver/driver.ts'
 import { connectTimedOut } from '../../driver/driver-errors.ts'
 import { onOwnConnection } from '../../driver/own/own-connection.ts'
 import type { ServerIdentity } from '../../server/position-query.ts'
@@ -362,7 +363,7 @@ export class Connections {
   }
 
   resetExceptLocks(connection: Connection): Promise<void> {
-    return inBackground(() => this.#resets.exceptLocks(connection))
+    return inBackground(() => this.#resets.exceptLocks(connection).then(() => this.#letEndAbort(connection)))
   }
 
   /** Resets a connection that may have state, which then comes here again. A clean one is ready for its next user. */
@@ -400,6 +401,7 @@ export class Connections {
   #reset(lease: PooledLease): void {
     this.#resets.begin(lease, isReset => {
       lease.tag.leftState = 'none'
+      this.#letEndAbort(lease.connection)
       this.#resetOrKeep(lease, !isReset || lease.tag.broken)
     })
   }
@@ -499,11 +501,13 @@ export class Connections {
     // Besides failing the query, the driver emits "error". Without a listener that would end the process.
     connection.on('error', error => this.#onBroken(connection, error))
     connection.on('end', () => this.#onBroken(connection))
+    this.#letEndAbort(connection)
+    return this.#checkNew(connection, hold)
+  }
 
-    // A deadline in the application's listener or `Client` class relies on `end()`, as on a dead network.
+  #letEndAbort(connection: Connection): void {
     const isLeased = () => this.#leased.values().some(lease => lease.connection === connection)
     if (this.#addsPipeline) failStatementsAtEnd(connection, isLeased)
-    return this.#checkNew(connection, hold)
   }
 
   async #checkNew(connection: Connection, hold: Promise<void> | undefined): Promise<Tag> {
