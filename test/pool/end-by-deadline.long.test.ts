@@ -53,6 +53,14 @@ const senders = {
 }
 const cases = Object.keys(options).flatMap(owner => Object.keys(senders).map(sender => [owner, sender]))
 
+test("with a callback, end() returns no promise, for which Node would warn in Knex's promisify()", async () => {
+  const client = await (await open({})).pool.connect()
+  const ended = Promise.withResolvers()
+  expect(client.end(ended.resolve)).toBeUndefined()
+  await ended.promise
+  client.release()
+})
+
 test("end() on a member of the pool's private list fails a write of pool.query()", async () => {
   const db = await open({})
   onTestFinished(await lock({ cluster }, 'locked'))

@@ -58,7 +58,14 @@ export class RoutedClient extends EventEmitter {
    * Releases the client, and closes the connection that it keeps. Some libraries call `end()` on a pool's client, as if
    * it were a connection of their own. As with the driver, unfinished statements fail, and `release()` may follow.
    */
-  async end(callback?: () => void): Promise<void> {
+  end(callback?: () => void): Promise<void> | undefined {
+    const ended = this.#end()
+    if (callback === undefined) return ended
+    void ended.then(() => callback())
+    return undefined
+  }
+
+  async #end(): Promise<void> {
     const checkout = this.#checkout
     const connection = checkout.isReleased ? undefined : checkout.connection
     const isOpen = connection !== undefined && !isDestroyed(connection)
@@ -71,7 +78,6 @@ export class RoutedClient extends EventEmitter {
     if (!checkout.isReleased) checkout.release(checkout.isBusy || connection !== undefined || undefined)
     await Promise.all([checkout.settled, closed])
     if (emitsEnd) this.emit('end')
-    callback?.()
   }
 
   /** Does nothing: the client takes connections when its statements need them. */
