@@ -28,16 +28,23 @@ test('a read that a busy process would not let wait is a gain only if the replic
   expect([0, 2].map(needsMarksAt)).toEqual([undefined, true])
 })
 
-test('a read that could have waited for the replica is no gain', () => {
-  const needsMarksAfter = (waitMs: number) => {
-    const cluster = {
-      nodes: [{ role: 'replica', usable: true, weight: 1, replay: { lagMs: waitMs } }],
-      expectedWaitMs: () => waitMs,
-    }
-    const idle = new TableFences({ cluster, clock: { now: () => 0 } } as never, {} as never)
-    return idle.flagged(NO_FENCE, LATEST, {}, () => false).needsMarks
+test('a read that could have waited for the replica is no gain, unless commits come too often for that', () => {
+  const gainsAt = (waitMs: number, commitEveryMs: number) => {
+    let now = 0
+    const replica = { role: 'replica', usable: true, weight: 1, replay: { lagMs: waitMs } }
+    const cluster = { nodes: [replica], expectedWaitMs: () => waitMs }
+    const fences = new TableFences({ cluster, clock: { now: () => now } } as never, {} as never)
+    const isGain = (offset: bigint) => fences.flagged(NO_FENCE, { ...LATEST, offset }, {}, () => false).needsMarks === true
+
+    // Two reads for each commit.
+    return [1n, 2n, 3n].flatMap(offset => {
+      now += commitEveryMs
+      return [isGain(offset), isGain(offset)].filter(Boolean)
+    }).length
   }
-  expect([2, 8, 12].map(needsMarksAfter)).toEqual([undefined, undefined, true])
+
+  expect([2, 8, 12].map(waitMs => gainsAt(waitMs, 100))).toEqual([0, 0, 6])
+  expect([2, 8, 12].map(waitMs => gainsAt(waitMs, 4))).toEqual([0, 4, 6])
 })
 
 test('a replica in another region does not hide the lag of the nearby one', () => {

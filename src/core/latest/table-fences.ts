@@ -11,7 +11,7 @@ import type { Node } from '../node/node.ts'
 import type { Fence } from '../routing/fence.ts'
 import { isReadable } from '../routing/pick-replica.ts'
 import { ReadCost } from '../routing/read-cost.ts'
-import { LATEST_WAIT_MS } from '../routing/wait-allowance.ts'
+import { LATEST_WAIT_MS, WaitAllowance } from '../routing/wait-allowance.ts'
 import { type Latest, leastLagMs } from './log-follower.ts'
 import type { PositionQueries } from './position-queries.ts'
 
@@ -21,11 +21,18 @@ export interface TableRead {
   readonly cost?: ReadCost | undefined
 }
 
+/** Besides its own time, a read could wait this long for a replica, but not for commit after commit. Milliseconds. */
+const LONG_WAIT_MS = LATEST_WAIT_MS / 2
+
 export class TableFences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #queries: PositionQueries<L, N>
   /** Stands in for the reads that have no cost of their own. */
   readonly #otherReads = new ReadCost()
+  /** Gets the long waits that the marks have spared the reads. */
+  readonly #withoutMarks = new WaitAllowance()
+  /** The last position that would have cost a long wait, and whether that allowance had the time. */
+  #lastWait: { readonly offset: bigint; readonly isAllowed: boolean } | undefined
 
   constructor(context: ExecutionContext<L, N>, queries: PositionQueries<L, N>) {
     this.#context = context
@@ -64,10 +71,9 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
   /**
    * Returns `fence`, with a flag if lag would have sent the read to the primary with all of `latest`. While the marks let reads pass,
    * replicas are polled rarely, so a busy process takes any wait for too long. That counts only if the replicas do lag.
-   * A wait within the allowance is no gain: a replica would have served that read, and had the commit for the rest of its page.
    */
   flagged(fence: Fence, latest: Latest, { cost }: TableRead, isInVainWithoutMarks: () => boolean): Fence {
-    const isBehind = this.#isBehind(latest, LATEST_WAIT_MS + (cost?.waitMs ?? 0))
+    const isBehind = !this.#couldWait(latest, this.#expectedWaitMs(latest) - (cost?.waitMs ?? 0))
     if (!isBehind && !(leastLagMs(this.#context.cluster) > 0 && isInVainWithoutMarks())) return fence
 
     this.#queries.log?.want()
@@ -91,12 +97,22 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
     if (log !== undefined && this.#context.clock.now() - queriedAt > log.everyMs) void this.#queries.fetch()
   }
 
-  /** Whether no replica is expected to reach the position within `waitMs`. */
-  #isBehind({ lineage, offset, others }: Latest, waitMs: number): boolean {
+  /** One wait brings the replica to `latest` for all reads that need it, so it counts once. */
+  #couldWait({ offset }: Latest, waitMs: number): boolean {
+    if (waitMs < LONG_WAIT_MS) return true
+    if (waitMs >= LATEST_WAIT_MS) return false
+
+    if (this.#lastWait?.offset !== offset)
+      this.#lastWait = { offset, isAllowed: this.#withoutMarks.spend(waitMs, this.#context.clock.now()) }
+    return this.#lastWait.isAllowed
+  }
+
+  /** When the first replica is expected to reach the position. */
+  #expectedWaitMs({ lineage, offset, others }: Latest): number {
     const { cluster, clock } = this.#context
     const now = clock.now()
-    const isClose = (node: Node) =>
-      isReadable(node, undefined) && cluster.expectedWaitMs(node, lineage, offset, now, others) < waitMs
-    return !cluster.nodes.some(isClose)
+    const waitOf = (node: Node) =>
+      isReadable(node, undefined) ? cluster.expectedWaitMs(node, lineage, offset, now, others) : Number.POSITIVE_INFINITY
+    return Math.min(...cluster.nodes.map(waitOf))
   }
 }
