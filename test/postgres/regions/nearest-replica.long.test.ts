@@ -69,10 +69,10 @@ test('a session that changes the region sees its write: from the local replica i
     await session.query(SAVE, [1])
     const token = session.token()
     await cluster.caughtUp('replica-1')
-    await until(
-      () => eu.status().some(({ node, behindBytes }) => node === 'replica-1' && behindBytes === 0),
-      'eu knows that us has it',
-    )
+    for (const db of [us, eu]) {
+      const hasIt = () => db.status().some(({ node, behindBytes }) => node === 'replica-1' && behindBytes === 0)
+      await until(hasIt, 'both regions know that the replica in us has it')
+    }
     // The delay of the paused replica has been seen by now, or soon: no wait is worth it.
     const away = await servedBy(eu, token)
     expect(away).toMatchObject({ n: 1, guarantee: 'read-your-writes' })
