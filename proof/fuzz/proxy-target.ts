@@ -1,4 +1,5 @@
 import { connect, type Socket } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
 import * as fc from 'fast-check'
 import { MissingPeerError } from '../../src/core/support/errors.ts'
 import { openServer } from '../../src/proxy/login/open-server.ts'
@@ -49,9 +50,12 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
     }
     if (kind === 'garbage') return void (await answerOf((await logIn(proxy.url)).end(bytes, 'latin1')))
     const [found, expected] = await Promise.all([proxy.url, cluster!.url('primary')].map(url => transcriptOf(url, bytes)))
-    return found === expected
-      ? undefined
-      : { kind: 'accepted', message: `the proxy answers\n${found}\nand the primary\n${expected}` }
+    if (isDeepStrictEqual(found, expected)) return undefined
+    if (lacksFinishedPortal(found!, expected!)) return void seen.count('limit: a finished portal may be gone')
+    return {
+      kind: 'accepted',
+      message: `the proxy answers\n${JSON.stringify(found)}\nand the primary\n${JSON.stringify(expected)}`,
+    }
   }
 
   const requests = fc.array(wellFormed, { minLength: 1, maxLength: 8 })
@@ -93,12 +97,18 @@ function answerOf(socket: Socket): Promise<Buffer> {
   return new Promise(resolve => socket.on('close', () => resolve(Buffer.concat(chunks))).resume())
 }
 
-async function transcriptOf(url: string, requests: string): Promise<string> {
+async function transcriptOf(url: string, requests: string): Promise<string[]> {
   const socket = await logIn(url)
   socket.write(requests + END, 'latin1')
   const isReport = (type?: number) => type === wire.BACK.error || type === wire.BACK.notice
   const shown = (message: Buffer) => (isReport(message[0]) ? wire.readError(message).code : message.toString('latin1', 5))
-  return JSON.stringify(cutAtOnce(await answerOf(socket)).map(message => String.fromCharCode(message[0]!) + shown(message)))
+  return cutAtOnce(await answerOf(socket)).map(message => String.fromCharCode(message[0]!) + shown(message))
+}
+
+/** Whether the answers first differ at an Execute of a portal that has no more rows. */
+function lacksFinishedPortal(found: readonly string[], expected: readonly string[]): boolean {
+  const at = found.findIndex((message, index) => message !== expected[index])
+  return found[at] === 'E34000' && ['CSELECT 0\0', 'E55000'].includes(expected[at]!)
 }
 
 function isServed(socket: Socket): Promise<boolean> {

@@ -7,6 +7,7 @@ export const LIMITS = Object.freeze({
   restart: 'limit: an error where a direct client has lost its connection',
   pinnedReadOnly: 'limit: a read-only transaction of the library cannot leave its replica',
   lateBegin: 'limit: a deferred BEGIN takes its defaults at its first statement',
+  failedBegin: 'limit: with commit wait, a BEGIN that fails on the primary closes the connection',
   reload: 'limit: a reload takes up to a second',
   migration: 'limit: changed code is noticed within a second',
   twoErrors: 'limit: a malformed Bind of a statement whose columns have changed gets the second error',

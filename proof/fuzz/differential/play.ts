@@ -208,6 +208,7 @@ class Player {
     if (sent.some(({ isFailed }) => isFailed)) {
       this.#seen.count('failed statements of the proxy')
       if (proxied.includes('E ERROR 57014')) return this.#failAlike(twin, proxied)
+      if (sent.some(isFailedBegin)) return this.#closeAlike(twin, proxied)
     }
     const before = twin.isSurvivor && proxied.some(isError) ? await this.#stage.stored('oracle') : undefined
     const direct = await this.#sendToSide(twin, 'direct', requests, texts.includes(ENDLESS.text))
@@ -233,6 +234,16 @@ class Player {
     const expected = ['E ERROR 57014', (await direct.exchange([wire.query(FAILING)])).at(-1)!]
     const ends = proxied.filter(line => /^[CEZc]/.test(line))
     if (!isSame(ends, expected)) throw new Difference('the answer to a cancelled statement', expected, proxied)
+    return []
+  }
+
+  /** The BEGIN had been sent in the background, so the client cannot get its error. It must not go on without its transaction. */
+  async #closeAlike(twin: Twin, proxied: readonly string[]): Promise<string[]> {
+    const lines = [...proxied, ...(await twin.proxied.exchange([], Number.POSITIVE_INFINITY))]
+    if (lines.at(-1) !== CLOSED) throw new Difference('the answer after a failed BEGIN', [CLOSED], lines)
+
+    this.#seen.count(LIMITS.failedBegin)
+    await twin.direct.close()
     return []
   }
 
@@ -274,4 +285,8 @@ class Player {
       }
     }
   }
+}
+
+function isFailedBegin({ node, text, isFailed }: Sent): boolean {
+  return isFailed === true && node === 'primary' && /^(begin|start)\b.*;select$/is.test(text)
 }

@@ -92,7 +92,10 @@ export class ShapeCheck {
   }
 
   check(text: string): Finding | undefined {
-    return this.#checkPostgres(text) ?? differenceOf('MySQL', text, mysqlFacts(text), mysqlFacts(mysqlShapeOf(text)))
+    const finding = this.#checkPostgres(text)
+    // MySQL has no arrays. It refuses such a text, in which a comma between two values may seem to separate tables.
+    if (finding !== undefined || /\barray\[/.test(text)) return finding
+    return differenceOf('MySQL', text, mysqlFacts(text), mysqlFacts(mysqlShapeOf(text)))
   }
 
   #checkPostgres(text: string): Finding | undefined {
