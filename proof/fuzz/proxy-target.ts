@@ -37,6 +37,7 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
   await cluster.query('primary', SCHEMA)
   await cluster.caughtUp()
   const proxy = await openProxy({ nodes: cluster.urls, port: 0, users: new Map([['app', 'secret']]), logger: { warn() {} } })
+  const primaryUrl = cluster.url('primary')
   const bystander = await logIn(proxy.url)
   const seen = new Tally()
 
@@ -49,9 +50,9 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
         : undefined
     }
     if (kind === 'garbage') return void (await answerOf((await logIn(proxy.url)).end(bytes, 'latin1')))
-    const [found, expected] = await Promise.all([proxy.url, cluster!.url('primary')].map(url => transcriptOf(url, bytes)))
+    const [found, expected] = await Promise.all([transcriptOf(proxy.url, bytes), transcriptOf(primaryUrl, bytes)])
     if (isDeepStrictEqual(found, expected)) return undefined
-    if (lacksFinishedPortal(found!, expected!)) return void seen.count('limit: a finished portal may be gone')
+    if (lacksFinishedPortal(found, expected)) return void seen.count('limit: a finished portal may be gone')
     return {
       kind: 'accepted',
       message: `the proxy answers\n${JSON.stringify(found)}\nand the primary\n${JSON.stringify(expected)}`,
@@ -105,10 +106,13 @@ async function transcriptOf(url: string, requests: string): Promise<string[]> {
   return cutAtOnce(await answerOf(socket)).map(message => String.fromCharCode(message[0]!) + shown(message))
 }
 
-/** Whether the answers first differ at an Execute of a portal that has no more rows. */
+/** Whether the answers first differ at an Execute of a portal that has completed. A suspended one must stay, even if it is empty. */
 function lacksFinishedPortal(found: readonly string[], expected: readonly string[]): boolean {
   const at = found.findIndex((message, index) => message !== expected[index])
-  return found[at] === 'E34000' && ['CSELECT 0\0', 'E55000'].includes(expected[at]!)
+  const isRefused = found[at] === 'E34000'
+  const hasNoRows = expected[at] === 'CSELECT 0\0' || expected[at] === 'E55000'
+  const wasSuspended = expected.slice(0, at).includes('s')
+  return isRefused && hasNoRows && !wasSuspended
 }
 
 function isServed(socket: Socket): Promise<boolean> {
